@@ -1,4 +1,5 @@
 """./dev bench alerts: tocsin and Debian's Alertmanager on the same alerts, in turn."""
+
 import json
 import os
 import re
@@ -37,21 +38,47 @@ def stamp(t):
 
 
 def alert(i, ends):
-    return {"labels": {"alertname": f"Alert{i % 100}", "cluster": f"c{i % 20}", "instance": f"node-{i}:9100", "job": "node",
-                       "severity": "warning" if i % 3 else "critical", "team": f"t{i % 80}"},
-            "annotations": {"summary": f"instance node-{i} is in trouble", "runbook": "https://runbooks.example/x"},
-            "startsAt": stamp(time.time() - 60), "endsAt": stamp(ends), "generatorURL": "http://prometheus.example/graph?g0.expr=x"}
+    return {
+        "labels": {
+            "alertname": f"Alert{i % 100}",
+            "cluster": f"c{i % 20}",
+            "instance": f"node-{i}:9100",
+            "job": "node",
+            "severity": "warning" if i % 3 else "critical",
+            "team": f"t{i % 80}",
+        },
+        "annotations": {
+            "summary": f"instance node-{i} is in trouble",
+            "runbook": "https://runbooks.example/x",
+        },
+        "startsAt": stamp(time.time() - 60),
+        "endsAt": stamp(ends),
+        "generatorURL": "http://prometheus.example/graph?g0.expr=x",
+    }
 
 
 def batches(n, size, ends):
-    return [json.dumps([alert(i, ends) for i in range(at, min(n, at + size))]) for at in range(0, n, size)]
+    return [
+        json.dumps([alert(i, ends) for i in range(at, min(n, at + size))])
+        for at in range(0, n, size)
+    ]
 
 
 def start(binary, kind, config, extra=()):
     folder = scratch()
     path = alertmanager_config(folder, config)
-    return Peer(binary, kind, [f"--config.file={path}", "--storage.path={folder}/data", "--web.listen-address=127.0.0.1:{port}",
-                               "--cluster.listen-address=", "--log.level=error", *extra])
+    return Peer(
+        binary,
+        kind,
+        [
+            f"--config.file={path}",
+            "--storage.path={folder}/data",
+            "--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+            "--log.level=error",
+            *extra,
+        ],
+    )
 
 
 def routes():
@@ -83,7 +110,10 @@ def ingest(binary, kind, seconds):
             peer.call("POST", "/api/v2/alerts", body)
             sent += 1000
     rate = sent / (peer.cpu() - cpu)
-    one = timed(lambda: peer.call("GET", "/api/v2/alerts?filter=instance%3D%22node-77%3A9100%22"), 20) * 1000
+    one = (
+        timed(lambda: peer.call("GET", "/api/v2/alerts?filter=instance%3D%22node-77%3A9100%22"), 20)
+        * 1000
+    )
     everything = timed(lambda: peer.call("GET", "/api/v2/alerts"), 5) * 1000
     peer.stop()
     return rate, one, everything
@@ -107,15 +137,27 @@ def inhibited(binary, kind, n):
     peer = start(binary, kind, CONFIG % routes() + INHIBITION)
     for body in batches(n, 1000, time.time() + 36000):
         peer.call("POST", "/api/v2/alerts", body)
-    took = timed(lambda: peer.call("GET", "/api/v2/alerts?filter=instance%3D%22node-77%3A9100%22"), 10) * 1000
+    took = (
+        timed(lambda: peer.call("GET", "/api/v2/alerts?filter=instance%3D%22node-77%3A9100%22"), 10)
+        * 1000
+    )
     peer.stop()
     return took
 
 
 def silence(i):
-    return json.dumps({"matchers": [{"name": "instance", "value": f"node-{i}:9100", "isRegex": False, "isEqual": True},
-                                    {"name": "job", "value": "node", "isRegex": False, "isEqual": True}],
-                       "startsAt": stamp(time.time()), "endsAt": stamp(time.time() + 36000), "createdBy": "bench", "comment": "c"})
+    return json.dumps(
+        {
+            "matchers": [
+                {"name": "instance", "value": f"node-{i}:9100", "isRegex": False, "isEqual": True},
+                {"name": "job", "value": "node", "isRegex": False, "isEqual": True},
+            ],
+            "startsAt": stamp(time.time()),
+            "endsAt": stamp(time.time() + 36000),
+            "createdBy": "bench",
+            "comment": "c",
+        }
+    )
 
 
 def silences(binary, kind, n):
@@ -185,7 +227,11 @@ def lateness(binary, kind):
     for i in range(20):
         sink.times.clear()
         posted = time.time()
-        peer.call("POST", "/api/v2/alerts", json.dumps([{"labels": {"alertname": "L", "group": f"late{i}"}}]))
+        peer.call(
+            "POST",
+            "/api/v2/alerts",
+            json.dumps([{"labels": {"alertname": "L", "group": f"late{i}"}}]),
+        )
         while not sink.times:
             time.sleep(0.02)
         late.append((sink.times[0] - posted - 1) * 1000)
@@ -197,10 +243,16 @@ def burst(binary, kind, groups):
     """(CPU milliseconds per notification, peak MiB) of a fresh server with so many groups due within a fraction of a second."""
     sink = Sink()
     peer = start(binary, kind, NOTIFY_CONFIG % sink.port)
-    body = [{"labels": {"alertname": "A", "group": f"g{i}", "instance": f"i{i}"}, "annotations": {"s": "x"}} for i in range(groups)]
+    body = [
+        {
+            "labels": {"alertname": "A", "group": f"g{i}", "instance": f"i{i}"},
+            "annotations": {"s": "x"},
+        }
+        for i in range(groups)
+    ]
     cpu = peer.cpu()
     for at in range(0, groups, 1000):
-        peer.call("POST", "/api/v2/alerts", json.dumps(body[at:at + 1000]))
+        peer.call("POST", "/api/v2/alerts", json.dumps(body[at : at + 1000]))
     end = time.monotonic() + 120
     while len(sink.times) < groups and time.monotonic() < end:
         time.sleep(0.02)
@@ -216,28 +268,47 @@ def burst(binary, kind, groups):
 def bursts(servers, groups, rounds):
     """Means over rounds in turn: what one burst costs swings, the peer's by a factor of two."""
     found = [[burst(b, k, groups) for b, k in servers] for _ in range(rounds)]
-    return [[statistics.mean(r[i][j] for r in found) for j in range(2)] for i in range(len(servers))]
+    return [
+        [statistics.mean(r[i][j] for r in found) for j in range(2)] for i in range(len(servers))
+    ]
 
 
 def run(opt):
     servers = [(opt.alertmanager, "am"), (os.path.join(opt.bin, "tocsin"), "tocsin")]
     quick = opt.quick
-    i, g, m, h, s, late = ([f(*x) for x in servers] for f in (
-        idle, lambda b, k: ingest(b, k, 3 if quick else 10), lambda b, k: memory(b, k, 100000),
-        lambda b, k: inhibited(b, k, 10000),
-        lambda b, k: silences(b, k, 1000 if quick else 10000), lateness))
+    i, g, m, h, s, late = (
+        [f(*x) for x in servers]
+        for f in (
+            idle,
+            lambda b, k: ingest(b, k, 3 if quick else 10),
+            lambda b, k: memory(b, k, 100000),
+            lambda b, k: inhibited(b, k, 10000),
+            lambda b, k: silences(b, k, 1000 if quick else 10000),
+            lateness,
+        )
+    )
     n = bursts(servers, 1000 if quick else 10000, 2 if quick else 5)
-    show("alerts: Alertmanager and tocsin", [
-        ("re-sent alerts per CPU-second (thousands)", g[0][0] / 1e3, g[1][0] / 1e3, "k", True, ">= 15x"),
-        ("resident with 100,000 active alerts", m[0], m[1], "MiB", False, ">= 10x"),
-        ("GET one match among 10,000", g[0][1], g[1][1], "ms", False, "<= 1 ms"),
-        ("the same, with one inhibition rule", h[0], h[1], "ms", False, "<= 1 ms"),
-        ("GET all 10,000", g[0][2], g[1][2], "ms", False, "<= 20 ms"),
-        ("first GET after a new silence", s[0], s[1], "ms", False, "<= 20 ms"),
-        ("webhook after its group is due", late[0], late[1], "ms", False, "<= 1 ms"),
-        ("CPU per notification", n[0][0], n[1][0], "ms", False, ">= 5x"),
-        ("peak memory of the burst", n[0][1], n[1][1], "MiB", False, ">= 10x"),
-        ("ready after exec", i[0][0], i[1][0], "ms", False, "<= 15 ms"),
-        ("idle, resident", i[0][1], i[1][1], "MiB", False, "<= 14 MiB"),
-        ("idle, anonymous", i[0][2], i[1][2], "MiB", False, "<= 4 MiB"),
-    ])
+    show(
+        "alerts: Alertmanager and tocsin",
+        [
+            (
+                "re-sent alerts per CPU-second (thousands)",
+                g[0][0] / 1e3,
+                g[1][0] / 1e3,
+                "k",
+                True,
+                ">= 15x",
+            ),
+            ("resident with 100,000 active alerts", m[0], m[1], "MiB", False, ">= 10x"),
+            ("GET one match among 10,000", g[0][1], g[1][1], "ms", False, "<= 1 ms"),
+            ("the same, with one inhibition rule", h[0], h[1], "ms", False, "<= 1 ms"),
+            ("GET all 10,000", g[0][2], g[1][2], "ms", False, "<= 20 ms"),
+            ("first GET after a new silence", s[0], s[1], "ms", False, "<= 20 ms"),
+            ("webhook after its group is due", late[0], late[1], "ms", False, "<= 1 ms"),
+            ("CPU per notification", n[0][0], n[1][0], "ms", False, ">= 5x"),
+            ("peak memory of the burst", n[0][1], n[1][1], "MiB", False, ">= 10x"),
+            ("ready after exec", i[0][0], i[1][0], "ms", False, "<= 15 ms"),
+            ("idle, resident", i[0][1], i[1][1], "MiB", False, "<= 14 MiB"),
+            ("idle, anonymous", i[0][2], i[1][2], "MiB", False, "<= 4 MiB"),
+        ],
+    )

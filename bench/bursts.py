@@ -1,5 +1,6 @@
 """./dev bench bursts: thousands of groups fall due in one second on three tocsin nodes with upstream's peer timeout: with a receiver
 that works, one that answers 500 for a minute, and with one replica whose way out is cut. What each cost, and how late it was."""
+
 import asyncio
 import json
 import os
@@ -24,7 +25,13 @@ class Receiver:
     receiver that falls behind would be measured instead."""
 
     def __init__(self):
-        self.fired, self.resolved, self.last, self.fails_until, self.refused = Counter(), Counter(), 0.0, 0.0, 0
+        self.fired, self.resolved, self.last, self.fails_until, self.refused = (
+            Counter(),
+            Counter(),
+            0.0,
+            0.0,
+            0,
+        )
         self.port, started = 0, threading.Event()
         receiver = self
 
@@ -45,7 +52,9 @@ class Receiver:
                     self.transport.write(receiver.hear(rest[:length]))
 
         async def serve():
-            server = await asyncio.get_running_loop().create_server(Connection, "127.0.0.1", 0, backlog=1024)
+            server = await asyncio.get_running_loop().create_server(
+                Connection, "127.0.0.1", 0, backlog=1024
+            )
             self.port = server.sockets[0].getsockname()[1]
             started.set()
             await server.serve_forever()
@@ -73,10 +82,23 @@ class Cluster:
             config = os.path.join(folder, "config.yml")
             with open(config, "w", encoding="utf-8") as f:
                 f.write(CONFIG % (1 if cut and i == 0 else receiver.port))
-            self.nodes.append(Peer(binary, "tocsin", [
-                f"--config.file={config}", f"--storage.path={folder}", "--web.listen-address=127.0.0.1:{port}",
-                f"--cluster.listen-address=127.0.0.1:{gossip}", f"--cluster.peer-name={'abc'[i]}", "--cluster.settle-timeout=5s",
-                "--log.level=info", *[f"--cluster.peer=127.0.0.1:{p}" for p in ports if p != gossip]], ready="/-/healthy"))
+            self.nodes.append(
+                Peer(
+                    binary,
+                    "tocsin",
+                    [
+                        f"--config.file={config}",
+                        f"--storage.path={folder}",
+                        "--web.listen-address=127.0.0.1:{port}",
+                        f"--cluster.listen-address=127.0.0.1:{gossip}",
+                        f"--cluster.peer-name={'abc'[i]}",
+                        "--cluster.settle-timeout=5s",
+                        "--log.level=info",
+                        *[f"--cluster.peer=127.0.0.1:{p}" for p in ports if p != gossip],
+                    ],
+                    ready="/-/healthy",
+                )
+            )
         self.kind = "tocsin"
         mesh.Cluster.agree(self)
 
@@ -93,7 +115,10 @@ def turns(node):
     loops = {}
     for line in node.call("GET", "/metrics").decode().splitlines():
         if line.startswith("tocsin_loop_lag_seconds_bucket"):
-            loop, le = line.partition('loop="')[2].partition('"')[0], line.partition('le="')[2].partition('"')[0]
+            loop, le = (
+                line.partition('loop="')[2].partition('"')[0],
+                line.partition('le="')[2].partition('"')[0],
+            )
             loops.setdefault(loop, {})[float(le)] = float(line.rpartition(" ")[2])
     return loops
 
@@ -114,9 +139,19 @@ def suspicions(node):
 
 def post(cluster, names, ends):
     stamp = mesh.stamp(time.time() - 5)
-    body = [json.dumps([{"labels": {"alertname": n}, "startsAt": stamp, "endsAt": mesh.stamp(ends)} for n in names[at:at + 1000]])
-            for at in range(0, len(names), 1000)]
-    threads = [threading.Thread(target=lambda n=node: [n.call("POST", "/api/v2/alerts", b) for b in body]) for node in cluster.nodes]
+    body = [
+        json.dumps(
+            [
+                {"labels": {"alertname": n}, "startsAt": stamp, "endsAt": mesh.stamp(ends)}
+                for n in names[at : at + 1000]
+            ]
+        )
+        for at in range(0, len(names), 1000)
+    ]
+    threads = [
+        threading.Thread(target=lambda n=node: [n.call("POST", "/api/v2/alerts", b) for b in body])
+        for node in cluster.nodes
+    ]
     for t in threads:
         t.start()
     for t in threads:
@@ -128,8 +163,12 @@ def wait_for(seen, count, seconds):
 
 
 def failures(cluster, reason):
-    return sum(float(line.rpartition(" ")[2]) for n in cluster.nodes for line in n.call("GET", "/metrics").decode().splitlines()
-               if line.startswith("alertmanager_notifications_failed_total") and reason in line)
+    return sum(
+        float(line.rpartition(" ")[2])
+        for n in cluster.nodes
+        for line in n.call("GET", "/metrics").decode().splitlines()
+        if line.startswith("alertmanager_notifications_failed_total") and reason in line
+    )
 
 
 def burst(binary, groups, fails=0, cut=False):
@@ -149,20 +188,39 @@ def burst(binary, groups, fails=0, cut=False):
     wait_for(receiver.resolved, groups, 120)
     after = [turns(n) for n in cluster.nodes]  # what follows is idle
     time.sleep(PEER_TIMEOUT * 2 + 5)
-    figures = [groups - len(receiver.fired), sum(receiver.fired.values()) - len(receiver.fired),
-               groups - len(receiver.resolved), sum(receiver.resolved.values()) - len(receiver.resolved), late,
-               *(max(lag(a, b, loop) for a, b in zip(before, after)) for loop in LOOPS),
-               sum(suspicions(n) for n in cluster.nodes), wire / 1000,
-               sum(mesh.metric(n, "tocsin_claims_unanswered_total") for n in cluster.nodes),
-               failures(cluster, "contextDeadlineExceeded")]
+    figures = [
+        groups - len(receiver.fired),
+        sum(receiver.fired.values()) - len(receiver.fired),
+        groups - len(receiver.resolved),
+        sum(receiver.resolved.values()) - len(receiver.resolved),
+        late,
+        *(max(lag(a, b, loop) for a, b in zip(before, after)) for loop in LOOPS),
+        sum(suspicions(n) for n in cluster.nodes),
+        wire / 1000,
+        sum(mesh.metric(n, "tocsin_claims_unanswered_total") for n in cluster.nodes),
+        failures(cluster, "contextDeadlineExceeded"),
+    ]
     cluster.stop()
     return figures
 
 
-COLUMNS = (("silent", "firing", 7, 0), ("doubled", "firing", 8, 0), ("silent", "resolved", 9, 0), ("doubled", "resolved", 9, 0),
-           ("last after", "due, s", 11, 1), *((loop + " p99", "<= ms", 10, 1) for loop in LOOPS), ("sus-", "pects", 6, 0),
-           ("mesh", "KB/s", 7, 1), ("claims un-", "answered", 11, 0), ("timed", "out", 6, 0))
-FORMS = (("", {}), (", 500 for a minute", {"fails": 60}), (", the first one cut off", {"cut": True}))
+COLUMNS = (
+    ("silent", "firing", 7, 0),
+    ("doubled", "firing", 8, 0),
+    ("silent", "resolved", 9, 0),
+    ("doubled", "resolved", 9, 0),
+    ("last after", "due, s", 11, 1),
+    *((loop + " p99", "<= ms", 10, 1) for loop in LOOPS),
+    ("sus-", "pects", 6, 0),
+    ("mesh", "KB/s", 7, 1),
+    ("claims un-", "answered", 11, 0),
+    ("timed", "out", 6, 0),
+)
+FORMS = (
+    ("", {}),
+    (", 500 for a minute", {"fails": 60}),
+    (", the first one cut off", {"cut": True}),
+)
 
 
 def run(opt):
@@ -174,4 +232,8 @@ def run(opt):
             title = f"{groups:,} groups{what}"
             if opt.only in title:
                 figures = burst(binary, groups, **more)
-                print(title.ljust(34) + "".join(f"{f:>{c[2]}.{c[3]}f}" for f, c in zip(figures, COLUMNS)), flush=True)
+                print(
+                    title.ljust(34)
+                    + "".join(f"{f:>{c[2]}.{c[3]}f}" for f, c in zip(figures, COLUMNS)),
+                    flush=True,
+                )

@@ -37,8 +37,12 @@ static int fill(struct bucket *b, int64_t series, int64_t days)
     struct err err;
     rng_seed(&rng, 1);
     for (int64_t i = 0; i <= 12 * days; i++) { /* one more, so that the last window is past */
-        const struct given_block g = { .labels = { &label, 1 }, .mint = START_MS + 2 * i * HOUR_MS, .maxt = START_MS + 2 * (i + 1) * HOUR_MS,
-                                       .step_ms = 15000, .series = (size_t)series, .value = (double)i };
+        const struct given_block g = { .labels = { &label, 1 },
+                                       .mint = START_MS + 2 * i * HOUR_MS,
+                                       .maxt = START_MS + 2 * (i + 1) * HOUR_MS,
+                                       .step_ms = 15000,
+                                       .series = (size_t)series,
+                                       .value = (double)i };
         const struct ulid u = ulid_new(g.maxt, &rng);
         if (!give_block(b, fs_posix(), &u, &g, &err))
             return fail(&err);
@@ -48,8 +52,15 @@ static int fill(struct bucket *b, int64_t series, int64_t days)
 
 static int compact(struct bucket *b)
 {
-    const struct compactor_options o = { .bucket = b, .fs = fs_posix(), .dir = STR("work"), .now = now, .seed = 2, .downsamples = true,
-                                         .level_max = 4, .delete_delay_ms = 48 * HOUR_MS, .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } };
+    const struct compactor_options o = { .bucket = b,
+                                         .fs = fs_posix(),
+                                         .dir = STR("work"),
+                                         .now = now,
+                                         .seed = 2,
+                                         .downsamples = true,
+                                         .level_max = 4,
+                                         .delete_delay_ms = 48 * HOUR_MS,
+                                         .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } };
     struct compactor *c = compactor_new(&o);
     struct err err = { 0 };
     bool ok = compactor_round(c, &err);
@@ -58,7 +69,8 @@ static int compact(struct bucket *b)
 }
 
 /* In a process of its own, whose use of the machine is then known. */
-static int measured(const char *what, double samples, struct bucket *b, int64_t series, int64_t days)
+static int measured(const char *what, double samples, struct bucket *b, int64_t series,
+                    int64_t days)
 {
     struct rusage u;
     int status;
@@ -69,9 +81,10 @@ static int measured(const char *what, double samples, struct bucket *b, int64_t 
         _exit(series ? fill(b, series, days) : compact(b));
     if (child < 0 || wait4(child, &status, 0, &u) != child || status != 0)
         return 1;
-    double cpu = (double)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) + (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
-    printf("%-8s %6.1f s, CPU %6.1f s (%4.0f ns a sample), at most %ld MiB in memory\n", what, (double)(clock_mono_ns() - began) / 1e9, cpu,
-           cpu * 1e9 / samples, u.ru_maxrss / 1024);
+    double cpu = (double)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) +
+                 (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
+    printf("%-8s %6.1f s, CPU %6.1f s (%4.0f ns a sample), at most %ld MiB in memory\n", what,
+           (double)(clock_mono_ns() - began) / 1e9, cpu, cpu * 1e9 / samples, u.ru_maxrss / 1024);
     return 0;
 }
 
@@ -79,15 +92,18 @@ int main(int argc, char **argv)
 {
     int64_t series = 1000, days = 4;
     struct err ignored;
-    if ((argc > 1 && !num_parse_i64(str_c(argv[1]), 10, &series)) || (argc > 2 && !num_parse_i64(str_c(argv[2]), 10, &days)) || series < 1)
+    if ((argc > 1 && !num_parse_i64(str_c(argv[1]), 10, &series)) ||
+        (argc > 2 && !num_parse_i64(str_c(argv[2]), 10, &days)) || series < 1)
         return 2;
     log_configure(LOG_WARN, LOG_LOGFMT);
     struct bucket *b = bucket_in_folder(fs_posix(), STR("bucket"));
     double samples = (double)series * (double)days * 5760;
     printf("%lld series, %lld days, %.0f samples\n", (long long)series, (long long)days, samples);
-    int code = measured("made", samples, b, series, days) || measured("one round", samples, b, 0, 0);
+    int code =
+        measured("made", samples, b, series, days) || measured("one round", samples, b, 0, 0);
     bucket_free(b);
-    if (!fs_remove_tree(fs_posix(), STR("bucket"), &ignored) || !fs_remove_tree(fs_posix(), STR("work"), &ignored))
+    if (!fs_remove_tree(fs_posix(), STR("bucket"), &ignored) ||
+        !fs_remove_tree(fs_posix(), STR("work"), &ignored))
         return code;
     return code;
 }

@@ -34,9 +34,14 @@ static void write_page(struct page *p, size_t target)
     for (size_t i = 0; i < series; i++) {
         size_t family = i / 40;
         if (i % 40 == 0)
-            buf_printf(&p->text, "# HELP http_requests_%zu_total Requests.\n# TYPE http_requests_%zu_total counter\n", family, family);
-        buf_printf(&p->text, "http_requests_%zu_total{code=\"%zu\",handler=\"/api/v1/users/%zu\",method=\"%s\"} %zu\n", family,
-                   200 + i % 10, i % 40, methods[i % 4], 1000000000 + target * 1000 + i);
+            buf_printf(&p->text,
+                       "# HELP http_requests_%zu_total Requests.\n# TYPE http_requests_%zu_total "
+                       "counter\n",
+                       family, family);
+        buf_printf(&p->text,
+                   "http_requests_%zu_total{code=\"%zu\",handler=\"/api/v1/users/"
+                   "%zu\",method=\"%s\"} %zu\n",
+                   family, 200 + i % 10, i % 40, methods[i % 4], 1000000000 + target * 1000 + i);
         if (i % CHANGING == 0)
             p->values[p->n++] = p->text.n - 1;
     }
@@ -74,13 +79,17 @@ static bool answer(int fd)
     size_t target = ntohl(own.sin_addr.s_addr) - (size_t)FIRST;
     struct str body = { head, 0 };
     if (strncmp(request, "GET /stats", 10) == 0) {
-        snprintf(head, sizeof head, "HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\n%020llu", (unsigned long long)served);
+        snprintf(head, sizeof head, "HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\n%020llu",
+                 (unsigned long long)served);
     } else if (target < targets) {
         if (pages[target].answers++)
             change(&pages[target]);
         served += series;
         body = buf_view(&pages[target].text);
-        snprintf(head, sizeof head, "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %zu\r\n\r\n", body.n);
+        snprintf(head, sizeof head,
+                 "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: "
+                 "%zu\r\n\r\n",
+                 body.n);
     } else {
         return false;
     }
@@ -119,7 +128,8 @@ int main(int argc, char **argv)
     for (size_t i = 0; i < targets; i++)
         write_page(&pages[i], i);
     int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-    struct sockaddr_in any = { .sin_family = AF_INET, .sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10)) };
+    struct sockaddr_in any = { .sin_family = AF_INET,
+                               .sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10)) };
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (bind(listener, (struct sockaddr *)&any, sizeof any) < 0 || listen(listener, 4096) < 0) {
         perror("exporter");

@@ -1,4 +1,5 @@
 """What the benches share: the two servers on the same work in turn, CPU and memory read from /proc, medians, ratios."""
+
 import atexit
 import ctypes
 import http.client
@@ -40,8 +41,13 @@ class Peer:
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)
             os.write(tell, struct.pack("d", time.monotonic()))
 
-        self.p = subprocess.Popen([binary, *text], stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL,
-                                  preexec_fn=before_exec)
+        self.p = subprocess.Popen(
+            [binary, *text],
+            stdout=self.log,
+            stderr=self.log,
+            stdin=subprocess.DEVNULL,
+            preexec_fn=before_exec,
+        )
         self.started = struct.unpack("d", os.read(started, 8))[0]
         os.close(started)
         os.close(tell)
@@ -58,8 +64,12 @@ class Peer:
                 pass
             time.sleep(0.0005)
         if self.ready_ms is None:
-            raise SystemExit(f"{name} does not become ready: {open(self.log.name, 'rb').read()[-600:]!r}")
-        self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=1200)  # Alertmanager takes minutes for 10,000 alerts by 10,000 silences
+            raise SystemExit(
+                f"{name} does not become ready: {open(self.log.name, 'rb').read()[-600:]!r}"
+            )
+        self.connection = http.client.HTTPConnection(
+            "127.0.0.1", self.port, timeout=1200
+        )  # Alertmanager takes minutes for 10,000 alerts by 10,000 silences
 
     def call(self, method, path, body=None):
         headers = {"Content-Type": "application/json"} if body is not None else {}
@@ -137,4 +147,6 @@ def show(title, rows):
     print(f"\n{title}")
     print(f"  {'':44}{'peer':>14}{'tocsin':>14}{'ratio':>9}  target")
     for what, peer, own, unit, more, target in rows:
-        print(f"  {what:44}{peer:>11.3f} {unit:<3}{own:>10.3f} {unit:<3}{ratio(peer, own, more):>8.1f}x  {target}")
+        print(
+            f"  {what:44}{peer:>11.3f} {unit:<3}{own:>10.3f} {unit:<3}{ratio(peer, own, more):>8.1f}x  {target}"
+        )

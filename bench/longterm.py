@@ -1,5 +1,6 @@
 """Thanos's roles beside the real Thanos (--thanos), on equal copies of a bucket, which is a folder: a compactor's whole work, a store gateway's start with many
 blocks, and a query over all of them through store and querier."""
+
 import json
 import os
 import random
@@ -16,7 +17,18 @@ ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 
 def backfill(tocsinctl, folder):
-    subprocess.run([tocsinctl, "tsdb", "create-blocks-from", "openmetrics", folder + "/page", folder + "/blocks"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [
+            tocsinctl,
+            "tsdb",
+            "create-blocks-from",
+            "openmetrics",
+            folder + "/page",
+            folder + "/blocks",
+        ],
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
 
 
 def make_blocks(tocsinctl, days, series):
@@ -26,7 +38,10 @@ def make_blocks(tocsinctl, days, series):
     growth = [chance.randrange(100) for _ in range(9973)]
     for day in range(days):
         start = START + day * 24 * HOUR
-        times = [(t, t // STEP * 50 + growth[t // STEP % 9973]) for t in range(start, start + 24 * HOUR, STEP)]
+        times = [
+            (t, t // STEP * 50 + growth[t // STEP % 9973])
+            for t in range(start, start + 24 * HOUR, STEP)
+        ]
         with open(page, "w", encoding="ascii") as f:
             f.write("# TYPE m counter\n")
             for n in range(series):
@@ -43,14 +58,22 @@ def make_wide_blocks(tocsinctl, targets):
     folder = scratch()
     with open(folder + "/page", "w", encoding="ascii") as f:
         for t in range(START, START + 10 * HOUR, 2 * HOUR):
-            f.writelines(f'm{n % 100}{{code="{n // 100}",instance="i{target}",job="bench"}} 1 {t}\n' for target in range(targets) for n in range(1000))
+            f.writelines(
+                f'm{n % 100}{{code="{n // 100}",instance="i{target}",job="bench"}} 1 {t}\n'
+                for target in range(targets)
+                for n in range(1000)
+            )
         f.write("# EOF\n")
     backfill(tocsinctl, folder)
     return blocks_in(folder)
 
 
 def blocks_in(folder):
-    return [os.path.join(folder, "blocks", b) for b in sorted(os.listdir(folder + "/blocks")) if os.path.exists(f"{folder}/blocks/{b}/meta.json")]
+    return [
+        os.path.join(folder, "blocks", b)
+        for b in sorted(os.listdir(folder + "/blocks"))
+        if os.path.exists(f"{folder}/blocks/{b}/meta.json")
+    ]
 
 
 def add(bucket, block, server, ulid):
@@ -62,7 +85,12 @@ def add(bucket, block, server, ulid):
     meta["minTime"] -= meta["minTime"] % (2 * HOUR * 1000)
     meta["maxTime"] = meta["minTime"] + 2 * HOUR * 1000
     meta["ulid"], meta["compaction"]["sources"] = ulid, [ulid]
-    meta["thanos"] = {"labels": {"server": server}, "downsample": {"resolution": 0}, "source": "sidecar", "version": 1}
+    meta["thanos"] = {
+        "labels": {"server": server},
+        "downsample": {"resolution": 0},
+        "source": "sidecar",
+        "version": 1,
+    }
     os.unlink(to + "/meta.json")
     with open(to + "/meta.json", "w", encoding="utf-8") as f:
         json.dump(meta, f)
@@ -72,7 +100,12 @@ def bucket_of(blocks, servers=1):
     bucket, chance = scratch(), random.Random(2)
     for server in range(servers):
         for block in blocks:
-            add(bucket, block, f"s{server}", "01JN" + "".join(chance.choice(ALPHABET) for _ in range(22)))
+            add(
+                bucket,
+                block,
+                f"s{server}",
+                "01JN" + "".join(chance.choice(ALPHABET) for _ in range(22)),
+            )
     return bucket
 
 
@@ -85,7 +118,15 @@ def config(bucket):
 
 def compacting(binary, blocks):
     """CPU seconds and peak resident MiB from blocks of two hours to nothing left to do."""
-    argv = [binary, "compact", "--http-address=127.0.0.1:0", f"--data-dir={scratch()}", config(bucket_of(blocks)), "--consistency-delay=0s", "--log.level=error"]
+    argv = [
+        binary,
+        "compact",
+        "--http-address=127.0.0.1:0",
+        f"--data-dir={scratch()}",
+        config(bucket_of(blocks)),
+        "--consistency-delay=0s",
+        "--log.level=error",
+    ]
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as p:
         ended = peak = 0
         while not ended:  # ru_maxrss would begin at this interpreter's
@@ -101,7 +142,17 @@ def compacting(binary, blocks):
 
 def role(binary, name, *more):
     grpc = free_port()
-    peer = Peer(binary, name, [name, "--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{grpc}", "--log.level=error", *more])
+    peer = Peer(
+        binary,
+        name,
+        [
+            name,
+            "--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{grpc}",
+            "--log.level=error",
+            *more,
+        ],
+    )
     peer.grpc = grpc
     return peer
 
@@ -119,7 +170,14 @@ def asking(binary, blocks, days):
     store = role(binary, "store", config(bucket_of(blocks)), f"--data-dir={scratch()}")
     querier = role(binary, "query", f"--endpoint=127.0.0.1:{store.grpc}")
     end = START + days * 24 * HOUR
-    path = "/api/v1/query_range?" + urllib.parse.urlencode({"query": "sum by (instance) (rate(m_total[1h]))", "start": START, "end": end, "step": 6 * HOUR})
+    path = "/api/v1/query_range?" + urllib.parse.urlencode(
+        {
+            "query": "sum by (instance) (rate(m_total[1h]))",
+            "start": START,
+            "end": end,
+            "step": 6 * HOUR,
+        }
+    )
     deadline = time.monotonic() + 30
     while not json.loads(querier.call("GET", path))["data"]["result"]:
         if time.monotonic() > deadline:
@@ -141,16 +199,43 @@ def run(opt):
     started = [starting(binary, blocks, servers) for binary in both]
     asked = [asking(binary, blocks, days) for binary in both]
     compacted = [compacting(binary, blocks) for binary in both]
-    smaller = [compacting(binary, blocks[:len(blocks) // 5]) for binary in both]
+    smaller = [compacting(binary, blocks[: len(blocks) // 5]) for binary in both]
     by_width = []
     for targets in (series // 50, series // 5):
         wide = make_wide_blocks(os.path.join(opt.bin, "tocsinctl"), targets)
-        by_width.append((f"the same with 8 hours of {targets},000 series", *(compacting(binary, wide)[1] for binary in both), "MiB", False, ""))
-    show(f"Thanos's roles: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
-         [(f"store gateway, ready with {servers * len(blocks)} blocks", started[0][0], started[1][0], "s", False, "2 s"),
-          ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
-          ("query over everything", asked[0][0], asked[1][0], "s", False, "5x"),
-          ("its CPU, store and querier", asked[0][1], asked[1][1], "s", False, ""),
-          ("compacting and downsampling, CPU", compacted[0][0], compacted[1][0], "s", False, "5x"),
-          ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, ""),
-          ("the same with a fifth of the days", smaller[0][1], smaller[1][1], "MiB", False, ""), *by_width])
+        by_width.append(
+            (
+                f"the same with 8 hours of {targets},000 series",
+                *(compacting(binary, wide)[1] for binary in both),
+                "MiB",
+                False,
+                "",
+            )
+        )
+    show(
+        f"Thanos's roles: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
+        [
+            (
+                f"store gateway, ready with {servers * len(blocks)} blocks",
+                started[0][0],
+                started[1][0],
+                "s",
+                False,
+                "2 s",
+            ),
+            ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
+            ("query over everything", asked[0][0], asked[1][0], "s", False, "5x"),
+            ("its CPU, store and querier", asked[0][1], asked[1][1], "s", False, ""),
+            (
+                "compacting and downsampling, CPU",
+                compacted[0][0],
+                compacted[1][0],
+                "s",
+                False,
+                "5x",
+            ),
+            ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, ""),
+            ("the same with a fifth of the days", smaller[0][1], smaller[1][1], "MiB", False, ""),
+            *by_width,
+        ],
+    )

@@ -1,4 +1,5 @@
 """./dev bench mesh: clusters of Debian's Alertmanager and of tocsin on the same work, in turn."""
+
 import ctypes
 import http.server
 import json
@@ -80,10 +81,21 @@ class Cluster:
     def start(self, gossip):
         peers = [f"--cluster.peer=127.0.0.1:{p}" for p in self.ports if p != gossip][:9]
         folder = scratch()
-        return Peer(self.binary, self.kind,
-                    [f"--config.file={self.config}", f"--storage.path={folder}", "--web.listen-address=127.0.0.1:{port}",
-                     f"--cluster.listen-address=127.0.0.1:{gossip}", "--cluster.settle-timeout=5s", "--log.level=error",
-                     f"--cluster.peer-timeout={self.peer_timeout}s", *peers], ready="/-/healthy")
+        return Peer(
+            self.binary,
+            self.kind,
+            [
+                f"--config.file={self.config}",
+                f"--storage.path={folder}",
+                "--web.listen-address=127.0.0.1:{port}",
+                f"--cluster.listen-address=127.0.0.1:{gossip}",
+                "--cluster.settle-timeout=5s",
+                "--log.level=error",
+                f"--cluster.peer-timeout={self.peer_timeout}s",
+                *peers,
+            ],
+            ready="/-/healthy",
+        )
 
     def join_one_more(self):
         self.ports.append(gossip_port())
@@ -108,14 +120,21 @@ class Cluster:
 
 def silence(i):
     now = time.time()
-    return json.dumps({"matchers": [{"name": "tag", "value": f"v{i}", "isRegex": False, "isEqual": True}], "startsAt": stamp(now),
-                       "endsAt": stamp(now + 7200), "createdBy": "bench", "comment": f"bench {i}"})
+    return json.dumps(
+        {
+            "matchers": [{"name": "tag", "value": f"v{i}", "isRegex": False, "isEqual": True}],
+            "startsAt": stamp(now),
+            "endsAt": stamp(now + 7200),
+            "createdBy": "bench",
+            "comment": f"bench {i}",
+        }
+    )
 
 
 def metric(node, name):
     text = b"\n" + node.call("GET", "/metrics")
     at = text.find(f"\n{name} ".encode())
-    return float(text[at + len(name) + 2:text.index(b"\n", at + 1)]) if at >= 0 else 0.0
+    return float(text[at + len(name) + 2 : text.index(b"\n", at + 1)]) if at >= 0 else 0.0
 
 
 def silences(node):
@@ -127,7 +146,9 @@ def until(condition, deadline, every=0.001):
     started = time.monotonic()
     while not condition():
         if time.monotonic() - started > deadline:
-            raise TimeoutError(f"the condition did not hold within {deadline} s, so there is no measurement")
+            raise TimeoutError(
+                f"the condition did not hold within {deadline} s, so there is no measurement"
+            )
         time.sleep(every)
     return time.monotonic() - started
 
@@ -158,7 +179,9 @@ class Poster:
 
     def __init__(self, node, path):
         self.head = f"POST {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\nContent-Length: "
-        self.connections = [socket.create_connection(("127.0.0.1", node.port), timeout=60) for _ in range(32)]
+        self.connections = [
+            socket.create_connection(("127.0.0.1", node.port), timeout=60) for _ in range(32)
+        ]
         for c in self.connections:
             c.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
@@ -182,7 +205,7 @@ class Poster:
 
     def post(self, requests):
         for at in range(0, len(requests), len(self.connections)):
-            busy = list(zip(self.connections, requests[at:at + len(self.connections)]))
+            busy = list(zip(self.connections, requests[at : at + len(self.connections)]))
             for connection, request in busy:
                 connection.sendall(request)
             for connection, _ in busy:
@@ -223,8 +246,14 @@ def traffic():
 
 def gossip_bytes(cluster):
     """What the members have sent of user messages and states, by their own count."""
-    return sum(sum(float(line.rpartition(" ")[2]) for line in node.call("GET", "/metrics").decode().splitlines()
-                   if line.startswith("alertmanager_cluster_messages_sent_size_total")) for node in cluster.nodes)
+    return sum(
+        sum(
+            float(line.rpartition(" ")[2])
+            for line in node.call("GET", "/metrics").decode().splitlines()
+            if line.startswith("alertmanager_cluster_messages_sent_size_total")
+        )
+        for node in cluster.nodes
+    )
 
 
 FIRED = time.time() - 60
@@ -233,9 +262,21 @@ FIRED = time.time() - 60
 def post_alerts(node, names, minutes=10):
     now = time.time()
     for at in range(0, len(names), 200):
-        node.call("POST", "/api/v2/alerts", json.dumps(
-            [{"labels": {"alertname": n, "severity": "page"}, "annotations": {"summary": n}, "startsAt": stamp(FIRED),
-              "endsAt": stamp(now + minutes * 60)} for n in names[at:at + 200]]))
+        node.call(
+            "POST",
+            "/api/v2/alerts",
+            json.dumps(
+                [
+                    {
+                        "labels": {"alertname": n, "severity": "page"},
+                        "annotations": {"summary": n},
+                        "startsAt": stamp(FIRED),
+                        "endsAt": stamp(now + minutes * 60),
+                    }
+                    for n in names[at : at + 200]
+                ]
+            ),
+        )
 
 
 def spread(binary, kind, opt):
@@ -247,7 +288,9 @@ def spread(binary, kind, opt):
     figures["idle CPU"] = sum(n.cpu() - c for n, c in zip(cluster.nodes, cpu)) / 3 / seconds * 1000
     figures["idle bytes"] = (traffic() - wire) / 3 / seconds
     figures["1 silence"] = one_silence(cluster, 10) * 1000
-    figures["100 silences"] = statistics.median(many_silences(cluster, 100, 60)[0] for _ in range(1 if kind == "am" else 5))
+    figures["100 silences"] = statistics.median(
+        many_silences(cluster, 100, 60)[0] for _ in range(1 if kind == "am" else 5)
+    )
     n = 2000 if opt.quick else 10000
     figures["many silences"], figures["many after"] = many_silences(cluster, n, 180)
     joiner = cluster.join_one_more()
@@ -295,7 +338,7 @@ def resends(binary, kind, seconds):
         round_started = time.monotonic()
         for at in range(0, len(names), 500):
             for node in cluster.nodes:
-                post_alerts(node, names[at:at + 500])
+                post_alerts(node, names[at : at + 500])
             time.sleep(max(0.0, round_started + (at + 500) / len(names) * 60 - time.monotonic()))
             if time.monotonic() - started >= seconds:
                 break
@@ -306,25 +349,65 @@ def resends(binary, kind, seconds):
 
 def run(opt):
     if not own_network():
-        print("no network namespace of its own: bytes on the wire include what others send over loopback")
+        print(
+            "no network namespace of its own: bytes on the wire include what others send over loopback"
+        )
     both = [(opt.alertmanager, "am"), (os.path.join(opt.bin, "tocsin"), "tocsin")]
     a, b = (spread(binary, kind, opt) for binary, kind in both)
     n = 2000 if opt.quick else 10000
-    show("three nodes", [
-        ("idle, empty: CPU a second", a["idle CPU"], b["idle CPU"], "ms", False, "<= 0.5 ms"),
-        ("idle, empty: bytes a second and node", a["idle bytes"], b["idle bytes"], "B", False, "<= 300"),
-        ("1 silence on all", a["1 silence"], b["1 silence"], "ms", False, "<= 10 ms"),
-        ("100 silences on all", a["100 silences"] * 1000, b["100 silences"] * 1000, "ms", False, "<= 50 ms"),
-        (f"{n:,} silences on all, with their posting", a["many silences"], b["many silences"], "s", False, "<= 2 s"),
-        ("  of it after the last answer", a["many after"], b["many after"], "s", False, ""),
-        (f"a fourth node has {n:,}, from its start", a["joiner"], b["joiner"], "ms", False, "<= 500 ms"),
-    ])
+    show(
+        "three nodes",
+        [
+            ("idle, empty: CPU a second", a["idle CPU"], b["idle CPU"], "ms", False, "<= 0.5 ms"),
+            (
+                "idle, empty: bytes a second and node",
+                a["idle bytes"],
+                b["idle bytes"],
+                "B",
+                False,
+                "<= 300",
+            ),
+            ("1 silence on all", a["1 silence"], b["1 silence"], "ms", False, "<= 10 ms"),
+            (
+                "100 silences on all",
+                a["100 silences"] * 1000,
+                b["100 silences"] * 1000,
+                "ms",
+                False,
+                "<= 50 ms",
+            ),
+            (
+                f"{n:,} silences on all, with their posting",
+                a["many silences"],
+                b["many silences"],
+                "s",
+                False,
+                "<= 2 s",
+            ),
+            ("  of it after the last answer", a["many after"], b["many after"], "s", False, ""),
+            (
+                f"a fourth node has {n:,}, from its start",
+                a["joiner"],
+                b["joiner"],
+                "ms",
+                False,
+                "<= 500 ms",
+            ),
+        ],
+    )
     x, y = (ten(binary, kind) for binary, kind in both)
     show("ten nodes", [("1 silence on all", x, y, "ms", False, "<= 30 ms")])
     seconds = 15 if opt.quick else 60
     (x, lost_x), (y, lost_y) = (rolling_groups(binary, kind, seconds) for binary, kind in both)
-    show(f"200 new groups a second, {seconds} s, peer timeout 5 s", [
-        ("doubled, of 100", x, y, "", False, "0"), ("not notified", lost_x, lost_y, "", False, "0")])
+    show(
+        f"200 new groups a second, {seconds} s, peer timeout 5 s",
+        [
+            ("doubled, of 100", x, y, "", False, "0"),
+            ("not notified", lost_x, lost_y, "", False, "0"),
+        ],
+    )
     x, y = (resends(binary, kind, 60 if opt.quick else 180) for binary, kind in both)
-    show("10,000 alerts re-sent each minute to all three", [
-        ("mesh messages: bytes a second and node", x, y, "B", False, "<= 20,000")])
+    show(
+        "10,000 alerts re-sent each minute to all three",
+        [("mesh messages: bytes a second and node", x, y, "B", False, "<= 20,000")],
+    )

@@ -1,6 +1,7 @@
 """./dev bench notify: 10,000 groups due at once, sent to a sink on loopback by tocsin and by Debian's Alertmanager, in turn.
 
 The sink is a process of its own with one thread that answers whatever is complete: it measures the sender, not itself."""
+
 import json
 import math
 import multiprocessing
@@ -32,21 +33,49 @@ receivers:
   webhook_configs: [{url: "http://127.0.0.1:%d/hook", send_resolved: false}]
 """
 
-DEFAULT_TEMPLATES = os.path.join(os.path.dirname(__file__), "../build/peers/root/usr/share/prometheus/alertmanager/default.tmpl")
-ROUNDS = 200 # squared: how often a text is rendered
-BURST = 200 # groups of one turn in side_by_side()
+DEFAULT_TEMPLATES = os.path.join(
+    os.path.dirname(__file__), "../build/peers/root/usr/share/prometheus/alertmanager/default.tmpl"
+)
+ROUNDS = 200  # squared: how often a text is rendered
+BURST = 200  # groups of one turn in side_by_side()
 LABELS = {"alertname": "HighCPU", "job": "node", "severity": "critical"}
 RENDERED = {
-    "receiver": "team-x", "status": "firing", "externalURL": "http://am.example:9093", "groupLabels": {"alertname": "HighCPU"},
-    "commonLabels": LABELS, "commonAnnotations": {f"a{i}": "x" for i in range(ROUNDS)},
-    "alerts": [{"status": "firing", "labels": {**LABELS, "instance": f"web-{i}:9100"}, "annotations": {"summary": "CPU is high"},
-                "startsAt": "2024-01-02T03:04:05Z", "endsAt": "0001-01-01T00:00:00Z",
-                "generatorURL": "http://prom.example/graph?g0.expr=up"} for i in range(2)],
+    "receiver": "team-x",
+    "status": "firing",
+    "externalURL": "http://am.example:9093",
+    "groupLabels": {"alertname": "HighCPU"},
+    "commonLabels": LABELS,
+    "commonAnnotations": {f"a{i}": "x" for i in range(ROUNDS)},
+    "alerts": [
+        {
+            "status": "firing",
+            "labels": {**LABELS, "instance": f"web-{i}:9100"},
+            "annotations": {"summary": "CPU is high"},
+            "startsAt": "2024-01-02T03:04:05Z",
+            "endsAt": "0001-01-01T00:00:00Z",
+            "generatorURL": "http://prom.example/graph?g0.expr=up",
+        }
+        for i in range(2)
+    ],
 }
-SLACK = ("title", "titlelink", "pretext", "text", "fallback", "callbackid", "footer", "username", "iconemoji", "iconurl")
+SLACK = (
+    "title",
+    "titlelink",
+    "pretext",
+    "text",
+    "fallback",
+    "callbackid",
+    "footer",
+    "username",
+    "iconemoji",
+    "iconurl",
+)
 TEMPLATES = [
     ("slack.default.title", '{{ template "slack.default.title" $ }}'),
-    ("all fields of Slack", "".join('{{ template "slack.default.%s" $ }}' % name for name in SLACK)),
+    (
+        "all fields of Slack",
+        "".join('{{ template "slack.default.%s" $ }}' % name for name in SLACK),
+    ),
     ("list of alerts", '{{ template "__text_alert_list" $.Alerts }}'),
 ]
 ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
@@ -60,10 +89,10 @@ def requests_in(data):
         if head < 0:
             return done, data
         at = data.lower().find(b"content-length:", 0, head)
-        size = int(data[at + 15:data.find(b"\r\n", at)]) if at >= 0 else 0
+        size = int(data[at + 15 : data.find(b"\r\n", at)]) if at >= 0 else 0
         if len(data) < head + 4 + size:
             return done, data
-        done, data = done + 1, data[head + 4 + size:]
+        done, data = done + 1, data[head + 4 + size :]
 
 
 def sink(listener, delay, heard, opened, last):
@@ -106,8 +135,14 @@ class Sink:
     def __init__(self, delay=0.0):
         listener = socket.create_server(("127.0.0.1", 0), backlog=4096)
         self.port = listener.getsockname()[1]
-        self.heard, self.opened, self.last = multiprocessing.Value("q", 0), multiprocessing.Value("q", 0), multiprocessing.Value("d", 0.0)
-        self.p = multiprocessing.Process(target=sink, args=(listener, delay, self.heard, self.opened, self.last), daemon=True)
+        self.heard, self.opened, self.last = (
+            multiprocessing.Value("q", 0),
+            multiprocessing.Value("q", 0),
+            multiprocessing.Value("d", 0.0),
+        )
+        self.p = multiprocessing.Process(
+            target=sink, args=(listener, delay, self.heard, self.opened, self.last), daemon=True
+        )
         self.p.start()
         listener.close()
 
@@ -124,13 +159,39 @@ class Sink:
 
 
 def alerts(name, numbers):
-    return json.dumps([{"labels": {"alertname": name, "group": f"{name}{i}", "instance": f"node-{i}:9100", "job": "node", "severity": "critical"},
-                        "annotations": {"summary": f"instance node-{i} is in trouble", "runbook": "https://runbooks.example/x"}} for i in numbers])
+    return json.dumps(
+        [
+            {
+                "labels": {
+                    "alertname": name,
+                    "group": f"{name}{i}",
+                    "instance": f"node-{i}:9100",
+                    "job": "node",
+                    "severity": "critical",
+                },
+                "annotations": {
+                    "summary": f"instance node-{i} is in trouble",
+                    "runbook": "https://runbooks.example/x",
+                },
+            }
+            for i in numbers
+        ]
+    )
 
 
 def start(binary, kind, config, *flags):
-    return Peer(binary, kind, [f"--config.file={alertmanager_config(scratch(), config)}", "--storage.path={folder}/data",
-                               "--web.listen-address=127.0.0.1:{port}", "--cluster.listen-address=", "--log.level=error", *flags])
+    return Peer(
+        binary,
+        kind,
+        [
+            f"--config.file={alertmanager_config(scratch(), config)}",
+            "--storage.path={folder}/data",
+            "--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+            "--log.level=error",
+            *flags,
+        ],
+    )
 
 
 def side_by_side(binary, variants, groups):
@@ -161,16 +222,22 @@ def side_by_side(binary, variants, groups):
 def median_and_spread(shares):
     """The spread is by the sign test, which assumes nothing about the noise: the true median is within it 95 times of 100."""
     v, n = sorted(shares), len(shares)
-    k = max(k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) <= 0.025 * 2 ** n)
+    k = max(k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) <= 0.025 * 2**n)
     return f"{statistics.median(v):.1%} ({v[k]:.1%} to {v[-1 - k]:.1%})"
 
 
 def history_share(binary, groups, rounds):
     off = ["--history.retention=0"]
     found = [side_by_side(binary, ([], off, off), groups) for _ in range(rounds)]
-    print(f"\nof a notification's CPU ({statistics.median(on for on, _, _ in found) / groups * 1000:.3f} ms): median of {rounds} rounds, 95 % confidence")
-    print(f"  the log of events: {median_and_spread([1 - (a + b) / 2 / on for on, a, b in found])}; target <= 5 %")
-    print(f"  the noise, between two servers without it: {median_and_spread([1 - a / b for _, a, b in found])}")
+    print(
+        f"\nof a notification's CPU ({statistics.median(on for on, _, _ in found) / groups * 1000:.3f} ms): median of {rounds} rounds, 95 % confidence"
+    )
+    print(
+        f"  the log of events: {median_and_spread([1 - (a + b) / 2 / on for on, a, b in found])}; target <= 5 %"
+    )
+    print(
+        f"  the noise, between two servers without it: {median_and_spread([1 - a / b for _, a, b in found])}"
+    )
 
 
 def measure(binary, kind, groups):
@@ -189,7 +256,11 @@ def measure(binary, kind, groups):
     fast.wait(10 + groups)
     took = fast.last.value - posted
     time.sleep(0.5)
-    cpu, peak, opened = (peer.cpu() - before) / groups * 1000, peer.memory()[2], fast.opened.value - opened
+    cpu, peak, opened = (
+        (peer.cpu() - before) / groups * 1000,
+        peer.memory()[2],
+        fast.opened.value - opened,
+    )
     slow_groups = groups // 5
     for at in range(0, slow_groups, 1000):
         peer.call("POST", "/api/v2/alerts", alerts("Slow", range(at, min(slow_groups, at + 1000))))
@@ -199,7 +270,14 @@ def measure(binary, kind, groups):
     peer.stop()
     fast.stop()
     slow.stop()
-    return {"late": statistics.median(late), "cpu": cpu, "peak": peak, "opened": opened, "slow": slow_took, "took": took}
+    return {
+        "late": statistics.median(late),
+        "cpu": cpu,
+        "peak": peak,
+        "opened": opened,
+        "slow": slow_took,
+        "took": took,
+    }
 
 
 def rendering(argv, folder, body):
@@ -210,30 +288,75 @@ def rendering(argv, folder, body):
 
     def cpu(text):
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        subprocess.run(argv + ["template", "render", "--template.glob=" + DEFAULT_TEMPLATES, "--template.data=" + data,
-                               "--template.text=" + text], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(
+            argv
+            + [
+                "template",
+                "render",
+                "--template.glob=" + DEFAULT_TEMPLATES,
+                "--template.data=" + data,
+                "--template.text=" + text,
+            ],
+            check=True,
+            stdout=subprocess.DEVNULL,
+        )
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
     loop = "{{ range $.CommonAnnotations }}{{ range $.CommonAnnotations }}%s{{ end }}{{ end }}"
     full, empty = (min(cpu(loop % inner) for _ in range(3)) for inner in (body, ""))
-    return (full - empty) / ROUNDS ** 2 * 1e6
+    return (full - empty) / ROUNDS**2 * 1e6
 
 
 def run(opt):
     groups, rounds = (2000, 1) if opt.quick else (10000, 3)
     servers = ((opt.alertmanager, "am"), (os.path.join(opt.bin, "tocsin"), "tocsin"))
-    found = [[measure(b, k, groups) for b, k in servers] for _ in range(rounds)]  # in turn: what a burst costs swings
-    peer, own = ({what: statistics.mean(r[i][what] for r in found) for what in found[0][i]} for i in range(len(servers)))
-    show(f"notify: {groups} groups due at once; Alertmanager and tocsin", [
-        ("CPU per notification, with its alert", peer["cpu"], own["cpu"], "ms", False, ">= 5x"),
-        ("peak memory of the burst", peer["peak"], own["peak"], "MiB", False, ">= 10x"),
-        ("connections opened for it", peer["opened"], own["opened"], "", False, "far fewer than groups"),
-        ("webhook after its group is due", peer["late"], own["late"], "ms", False, "<= 1 ms"),
-        (f"{groups // 5} groups to a sink that takes 0.5 s each", peer["slow"], own["slow"], "s", False, "<= group_wait + 2 s"),
-    ])
+    found = [
+        [measure(b, k, groups) for b, k in servers] for _ in range(rounds)
+    ]  # in turn: what a burst costs swings
+    peer, own = (
+        {what: statistics.mean(r[i][what] for r in found) for what in found[0][i]}
+        for i in range(len(servers))
+    )
+    show(
+        f"notify: {groups} groups due at once; Alertmanager and tocsin",
+        [
+            ("CPU per notification, with its alert", peer["cpu"], own["cpu"], "ms", False, ">= 5x"),
+            ("peak memory of the burst", peer["peak"], own["peak"], "MiB", False, ">= 10x"),
+            (
+                "connections opened for it",
+                peer["opened"],
+                own["opened"],
+                "",
+                False,
+                "far fewer than groups",
+            ),
+            ("webhook after its group is due", peer["late"], own["late"], "ms", False, "<= 1 ms"),
+            (
+                f"{groups // 5} groups to a sink that takes 0.5 s each",
+                peer["slow"],
+                own["slow"],
+                "s",
+                False,
+                "<= group_wait + 2 s",
+            ),
+        ],
+    )
     history_share(os.path.join(opt.bin, "tocsin"), groups, 9 if opt.quick else 21)
     with tempfile.TemporaryDirectory() as folder:
-        show("one rendering of Debian's default templates, by amtool and by tocsinctl", [
-            (name, *(rendering([program], folder, body) for program in ("amtool", os.path.join(opt.bin, "tocsinctl"))), "us", False, ">= 10x")
-            for name, body in TEMPLATES])
+        show(
+            "one rendering of Debian's default templates, by amtool and by tocsinctl",
+            [
+                (
+                    name,
+                    *(
+                        rendering([program], folder, body)
+                        for program in ("amtool", os.path.join(opt.bin, "tocsinctl"))
+                    ),
+                    "us",
+                    False,
+                    ">= 10x",
+                )
+                for name, body in TEMPLATES
+            ],
+        )

@@ -1,5 +1,6 @@
 """./dev bench query: 40 queries of dashboards, rules and people, asked of tocsin and of Debian's Prometheus in turn over the
 same blocks: 20 instances of some 250 series each, 6 h at 15 s (--quick: 6 instances)."""
+
 import os
 import random
 import shutil
@@ -12,12 +13,37 @@ from harness import Peer, scratch, show
 
 END, HOURS, STEP = 1768478400, 6, 15
 SECONDS = HOURS * 3600
-CODES, HANDLERS, MODES = ("200", "404", "500", "503"), [f"/api/v1/h{i}" for i in range(16)], (
-    "idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user")
-BOUNDS = ("0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1.0", "2.5", "5.0", "10.0", "+Inf")
+CODES, HANDLERS, MODES = (
+    ("200", "404", "500", "503"),
+    [f"/api/v1/h{i}" for i in range(16)],
+    ("idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user"),
+)
+BOUNDS = (
+    "0.005",
+    "0.01",
+    "0.025",
+    "0.05",
+    "0.1",
+    "0.25",
+    "0.5",
+    "1.0",
+    "2.5",
+    "5.0",
+    "10.0",
+    "+Inf",
+)
 
-RANGES = {"1h/15s": (3600, 15), "1h/60s": (3600, 60), "6h/60s": (SECONDS - 60, 60), "6h/5m": (SECONDS - 60, 300)}
-REQUESTS, CPU, BUCKETS = "http_requests_total", "node_cpu_seconds_total", "rpc_latency_seconds_bucket"
+RANGES = {
+    "1h/15s": (3600, 15),
+    "1h/60s": (3600, 60),
+    "6h/60s": (SECONDS - 60, 60),
+    "6h/5m": (SECONDS - 60, 300),
+}
+REQUESTS, CPU, BUCKETS = (
+    "http_requests_total",
+    "node_cpu_seconds_total",
+    "rpc_latency_seconds_bucket",
+)
 # (range or None for an instant, query)
 QUERIES = [
     (None, "up"),
@@ -25,7 +51,10 @@ QUERIES = [
     (None, f"sum by (job, handler) (rate({REQUESTS}[5m]))"),
     (None, f"topk(10, sum by (instance, handler) (rate({REQUESTS}[5m])))"),
     (None, f"histogram_quantile(0.99, sum by (le, handler) (rate({BUCKETS}[5m])))"),
-    (None, f'sum by (instance) (rate({CPU}{{mode!="idle"}}[5m])) / count by (instance) ({CPU}{{mode="idle"}})'),
+    (
+        None,
+        f'sum by (instance) (rate({CPU}{{mode!="idle"}}[5m])) / count by (instance) ({CPU}{{mode="idle"}})',
+    ),
     (None, "100 * (1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes)"),
     (None, 'count({__name__=~".+"})'),
     (None, 'count by (__name__) ({__name__=~".+"})'),
@@ -47,10 +76,16 @@ QUERIES = [
     ("6h/60s", "node_load1"),
     ("1h/15s", f'{REQUESTS}{{code="200"}}'),
     ("6h/5m", f"topk(5, sum by (instance) (rate({REQUESTS}[10m])))"),
-    ("1h/60s", f'sum by (job) (rate({REQUESTS}{{code=~"5.."}}[5m])) / sum by (job) (rate({REQUESTS}[5m]))'),
+    (
+        "1h/60s",
+        f'sum by (job) (rate({REQUESTS}{{code=~"5.."}}[5m])) / sum by (job) (rate({REQUESTS}[5m]))',
+    ),
     ("1h/60s", "avg_over_time(node_load1[10m])"),
     ("6h/60s", f"sum by (instance, code) (rate({REQUESTS}[5m])) * on (instance) group_left () up"),
-    ("1h/60s", f'sum by (h) (label_replace(rate({REQUESTS}[5m]), "h", "$1", "handler", "/api/v1/(.*)"))'),
+    (
+        "1h/60s",
+        f'sum by (h) (label_replace(rate({REQUESTS}[5m]), "h", "$1", "handler", "/api/v1/(.*)"))',
+    ),
     ("6h/60s", f"sum(rate({REQUESTS}[1h]))"),
     ("6h/60s", "max_over_time(node_load1[1h])"),
     ("6h/60s", f'{CPU}{{mode="user"}}'),
@@ -69,10 +104,13 @@ def path_of(query):
     if span is None:
         return "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": END - 60})
     length, step = RANGES[span]
-    return "/api/v1/query_range?" + urllib.parse.urlencode({"query": text, "start": END - length, "end": END - 60, "step": step})
+    return "/api/v1/query_range?" + urllib.parse.urlencode(
+        {"query": text, "start": END - length, "end": END - 60, "step": step}
+    )
 
 
 # ---- the data ----
+
 
 def counter(r, start, rate):
     v = start
@@ -104,24 +142,42 @@ def steady(rate):
 
 def series(r, instances):
     """(name, labels, values), the series of a name together."""
+
     def base(i, job):
         return f'cluster="c{i % 3}",instance="10.0.0.{i}:9100",job="{job}"'
+
     for i in range(instances):
         for k, h in enumerate(HANDLERS):
             for method in ("GET", "POST"):
                 for code in CODES:
-                    yield (REQUESTS, base(i, "api" if i % 2 else "web") + f',code="{code}",handler="{h}",method="{method}"',
-                           counter(r, r.randrange(1000000), 20 / (1 + k) if code == "200" else 0.2))
+                    yield (
+                        REQUESTS,
+                        base(i, "api" if i % 2 else "web")
+                        + f',code="{code}",handler="{h}",method="{method}"',
+                        counter(r, r.randrange(1000000), 20 / (1 + k) if code == "200" else 0.2),
+                    )
     for i in range(instances):
         for h in range(4):
             for k, le in enumerate(BOUNDS):
-                yield BUCKETS, base(i, "api") + f',handler="/rpc{h}",le="{le}"', steady(10 * (1 - 0.7 ** (k + 1)) * (h + 1))
+                yield (
+                    BUCKETS,
+                    base(i, "api") + f',handler="/rpc{h}",le="{le}"',
+                    steady(10 * (1 - 0.7 ** (k + 1)) * (h + 1)),
+                )
     for i in range(instances):
         for cpu in range(8):
             for mode in MODES:
-                yield CPU, base(i, "node") + f',cpu="{cpu}",mode="{mode}"', fractions(r, r.random() * 1e5, 0.7 if mode == "idle" else 0.04)
-    for name, middle, swing in (("node_memory_MemTotal_bytes", 1 << 34, 0), ("node_memory_MemAvailable_bytes", 1 << 33, 1 << 24),
-                                ("node_load1", 300, 40), ("up", 1, 0)):
+                yield (
+                    CPU,
+                    base(i, "node") + f',cpu="{cpu}",mode="{mode}"',
+                    fractions(r, r.random() * 1e5, 0.7 if mode == "idle" else 0.04),
+                )
+    for name, middle, swing in (
+        ("node_memory_MemTotal_bytes", 1 << 34, 0),
+        ("node_memory_MemAvailable_bytes", 1 << 33, 1 << 24),
+        ("node_load1", 300, 40),
+        ("up", 1, 0),
+    ):
         for i in range(instances):
             yield name, base(i, "node"), gauge(r, middle, swing)
 
@@ -139,12 +195,17 @@ def blocks(folder, instances, promtool):
             f.write("".join([head + next(values) + stamp for stamp in stamps]))
             count += 1
         f.write("# EOF\n")
-    subprocess.run([promtool, "tsdb", "create-blocks-from", "openmetrics", "-q", text, data], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [promtool, "tsdb", "create-blocks-from", "openmetrics", "-q", text, data],
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     os.remove(text)
     return data, count
 
 
 # ---- measuring ----
+
 
 def start(binary, name, folder, data):
     own = os.path.join(folder, name)
@@ -152,8 +213,17 @@ def start(binary, name, folder, data):
     config = os.path.join(folder, "prometheus.yml")
     with open(config, "w", encoding="ascii") as f:
         f.write("scrape_configs: []\n")
-    return Peer(binary, name, [f"--config.file={config}", f"--storage.tsdb.path={own}", "--storage.tsdb.retention.time=100y",
-                               "--web.listen-address=127.0.0.1:{port}", "--log.level=error"])
+    return Peer(
+        binary,
+        name,
+        [
+            f"--config.file={config}",
+            f"--storage.tsdb.path={own}",
+            "--storage.tsdb.retention.time=100y",
+            "--web.listen-address=127.0.0.1:{port}",
+            "--log.level=error",
+        ],
+    )
 
 
 def once(peer, path):
@@ -183,7 +253,12 @@ def measure(peers, rounds):
                     cpu.append(c)
                     n += 1
                 found[p].append((min(wall), statistics.mean(cpu)))
-        out.append([(min(w for w, _ in found[p]), statistics.median(c for _, c in found[p])) for p in peers])
+        out.append(
+            [
+                (min(w for w, _ in found[p]), statistics.median(c for _, c in found[p]))
+                for p in peers
+            ]
+        )
     return out
 
 
@@ -194,26 +269,57 @@ def encoding(peer, query):
     while len(pairs) < 5 or time.monotonic() < until:
         pairs.append((once(peer, path), once(peer, path + "&limit=1")))
     more = statistics.median(whole[1] - cut[1] for whole, cut in pairs)
-    return (pairs[0][0][2] - pairs[0][1][2]) / 1e6 / more if more > 0 else 0  # an older peer has no limit
+    return (
+        (pairs[0][0][2] - pairs[0][1][2]) / 1e6 / more if more > 0 else 0
+    )  # an older peer has no limit
 
 
 def run(opt):
     folder = scratch()
     try:
-        data, count = blocks(folder, 6 if opt.quick else 20, os.path.join(os.path.dirname(opt.prometheus), "promtool"))
-        peers = [start(opt.prometheus, "prometheus", folder, data), start(os.path.join(opt.bin, "tocsin"), "tocsin", folder, data)]
+        data, count = blocks(
+            folder,
+            6 if opt.quick else 20,
+            os.path.join(os.path.dirname(opt.prometheus), "promtool"),
+        )
+        peers = [
+            start(opt.prometheus, "prometheus", folder, data),
+            start(os.path.join(opt.bin, "tocsin"), "tocsin", folder, data),
+        ]
         found = measure(peers, 3 if opt.quick else 5)
         rows = []
         for (span, text), ((peer_ms, _), (own_ms, _)) in zip(QUERIES, found):
             shown = f"{span or 'now'} {text}"
-            rows.append((shown if len(shown) < 43 else shown[:40] + "...", peer_ms, own_ms, "ms", False, "1x"))
+            rows.append(
+                (
+                    shown if len(shown) < 43 else shown[:40] + "...",
+                    peer_ms,
+                    own_ms,
+                    "ms",
+                    False,
+                    "1x",
+                )
+            )
         instant = [pair for (span, _), pair in zip(QUERIES, found) if span is None]
-        rows.append(("CPU of the instant ones", sum(p[1] for p, _ in instant), sum(o[1] for _, o in instant), "ms", False, "10x"))
+        rows.append(
+            (
+                "CPU of the instant ones",
+                sum(p[1] for p, _ in instant),
+                sum(o[1] for _, o in instant),
+                "ms",
+                False,
+                "10x",
+            )
+        )
         for what, k in (("all of them", 0), ("CPU of all of them", 1)):
-            rows.append((what, sum(p[k] for p, _ in found), sum(o[k] for _, o in found), "ms", False, "8x"))
+            rows.append(
+                (what, sum(p[k] for p, _ in found), sum(o[k] for _, o in found), "ms", False, "8x")
+            )
         rows.append(("peak memory", peers[0].memory()[2], peers[1].memory()[2], "MiB", False, "4x"))
-        for what, query, target in ("a large answer encoded and sent, a CPU second", REQUESTS, "1 GB"), \
-                                   ("the same of rates, with 17 digits each", f"rate({REQUESTS}[5m])", "1x"):
+        for what, query, target in (
+            ("a large answer encoded and sent, a CPU second", REQUESTS, "1 GB"),
+            ("the same of rates, with 17 digits each", f"rate({REQUESTS}[5m])", "1x"),
+        ):
             rows.append((what, *(encoding(p, query) for p in peers), "GB", True, target))
         show(f"{count} series, {HOURS} h at {STEP} s", rows)
         for p in peers:

@@ -1,5 +1,6 @@
 """Remote write beside the real Prometheus. Receiving: a generator pushes the same samples to each server. Sending: each scrapes the same
 targets, once for itself, and once also for a third server; what that costs more is what sending costs. CPU is that of the whole server."""
+
 import os
 import re
 import statistics
@@ -10,15 +11,25 @@ from harness import Peer, scratch, show
 from scrape import Exporter, server as scraper
 from tsdb import tool
 
-ARGV = ["--web.listen-address=127.0.0.1:{port}", "--web.enable-remote-write-receiver", "--log.level=error"]
-SENDING = "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', metadata_config: {send: false}}]\n"
+ARGV = [
+    "--web.listen-address=127.0.0.1:{port}",
+    "--web.enable-remote-write-receiver",
+    "--log.level=error",
+]
+SENDING = (
+    "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', metadata_config: {send: false}}]\n"
+)
 
 
 def server(binary, name):
     folder = scratch()
     with open(os.path.join(folder, "prometheus.yml"), "w", encoding="ascii") as f:
         f.write("global: {}\n")
-    return Peer(binary, name, ARGV + [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data"])
+    return Peer(
+        binary,
+        name,
+        ARGV + [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data"],
+    )
 
 
 def receiving(binary, name, program, series, scrapes):
@@ -36,12 +47,18 @@ def sending(binary, name, opt, tocsin, targets, series):
     exporters = [Exporter(opt, targets, series) for _ in range(2)]
     for exporter in exporters:
         exporter.wait(0)
-    pairs = [(scraper(binary, name, exporter, targets, 1, more), exporter) for exporter, more in zip(exporters, ("", SENDING % sink.port))]
+    pairs = [
+        (scraper(binary, name, exporter, targets, 1, more), exporter)
+        for exporter, more in zip(exporters, ("", SENDING % sink.port))
+    ]
     for exporter in exporters:
         exporter.wait(5 * targets * series)
     before = [(peer.cpu(), exporter.served()) for peer, exporter in pairs]
     time.sleep(10 if opt.quick else 30)
-    alone, both = ((peer.cpu() - cpu) / (exporter.served() - served) * 1e6 for (peer, exporter), (cpu, served) in zip(pairs, before))
+    alone, both = (
+        (peer.cpu() - cpu) / (exporter.served() - served) * 1e6
+        for (peer, exporter), (cpu, served) in zip(pairs, before)
+    )
     for process in (*pairs[0], *pairs[1], sink):
         process.stop()
     return both - alone
@@ -53,9 +70,18 @@ def resident(binary, name, opt, tocsin, series):
     exporter.wait(0)
     peer = scraper(binary, name, exporter, series // 2000, 20, SENDING % sink.port)
     end = time.monotonic() + 600
-    while float(re.search(rb"\ntocsin_remote_received_samples_total (\S+)", sink.call("GET", "/metrics"))[1]) < 3 * series:
+    while (
+        float(
+            re.search(
+                rb"\ntocsin_remote_received_samples_total (\S+)", sink.call("GET", "/metrics")
+            )[1]
+        )
+        < 3 * series
+    ):
         if time.monotonic() > end:
-            raise SystemExit(f"remote: {name} has not sent {3 * series:,} samples within ten minutes")
+            raise SystemExit(
+                f"remote: {name} has not sent {3 * series:,} samples within ten minutes"
+            )
         time.sleep(1)
     out = peer.memory()[0]
     for process in (peer, exporter, sink):
@@ -69,10 +95,17 @@ def run(opt):
     peers = ((opt.prometheus, "prometheus"), (tocsin, "tocsin"))
     series, targets, held = (20_000, 20, 100_000) if opt.quick else (200_000, 50, 1_000_000)
     got = [receiving(binary, name, program, series, 30) for binary, name in peers]
-    rounds = [[sending(binary, name, opt, tocsin, targets, 1000) for binary, name in peers] for _ in range(1 if opt.quick else 3)]
+    rounds = [
+        [sending(binary, name, opt, tocsin, targets, 1000) for binary, name in peers]
+        for _ in range(1 if opt.quick else 3)
+    ]
     sent = [statistics.mean(of_one) for of_one in zip(*rounds)]
     memory = [resident(binary, name, opt, tocsin, held) for binary, name in peers]
-    show(f"Remote write beside Prometheus: {series:,} series received, {targets * 1000:,} samples a second sent",
-         [("receiving, CPU s a million samples", got[0], got[1], "s", False, "12x"),
-          ("sending, CPU s a million samples", sent[0], sent[1], "s", False, "8x"),
-          (f"resident while sending {held:,} series", memory[0], memory[1], "MiB", False, "4x")])
+    show(
+        f"Remote write beside Prometheus: {series:,} series received, {targets * 1000:,} samples a second sent",
+        [
+            ("receiving, CPU s a million samples", got[0], got[1], "s", False, "12x"),
+            ("sending, CPU s a million samples", sent[0], sent[1], "s", False, "8x"),
+            (f"resident while sending {held:,} series", memory[0], memory[1], "MiB", False, "4x"),
+        ],
+    )

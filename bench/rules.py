@@ -1,5 +1,6 @@
 """./dev bench rules: what 2,000 rules cost tocsin and Debian's Prometheus, which scrape the same pages: 100 targets of 1,000 series each
 5 s (--quick: 20 of 500). CPU is what the rules add: the same server is measured before they are loaded."""
+
 import http.server
 import json
 import os
@@ -18,12 +19,17 @@ VERSIONS = 64  # of the page, one a scrape of a target
 MODES = ("idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user")
 BOUNDS = ("0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1", "2.5", "5", "10", "+Inf")
 
-INSTANT = ("up", "sum(rate(http_requests_total[1m]))", "sum by (job, handler) (rate(http_requests_total[1m]))",
-           "topk(10, sum by (instance, handler) (rate(http_requests_total[1m])))",
-           "histogram_quantile(0.99, sum by (le, handler) (rate(http_request_duration_seconds_bucket[1m])))",
-           'sum by (instance) (rate(node_cpu_seconds_total{mode!="idle"}[1m])) / count by (instance) (node_cpu_seconds_total{mode="idle"})',
-           'count by (__name__) ({__name__=~".+"})', 'http_requests_total{handler=~"/api/v1/resource(1|2|3)",code!~"2.."}',
-           "http_requests_total")
+INSTANT = (
+    "up",
+    "sum(rate(http_requests_total[1m]))",
+    "sum by (job, handler) (rate(http_requests_total[1m]))",
+    "topk(10, sum by (instance, handler) (rate(http_requests_total[1m])))",
+    "histogram_quantile(0.99, sum by (le, handler) (rate(http_request_duration_seconds_bucket[1m])))",
+    'sum by (instance) (rate(node_cpu_seconds_total{mode!="idle"}[1m])) / count by (instance) (node_cpu_seconds_total{mode="idle"})',
+    'count by (__name__) ({__name__=~".+"})',
+    'http_requests_total{handler=~"/api/v1/resource(1|2|3)",code!~"2.."}',
+    "http_requests_total",
+)
 
 CONFIG = """
 global: {scrape_interval: %(interval)ds, evaluation_interval: %(interval)ds}
@@ -44,13 +50,25 @@ def series(count):
     for k in range(each):
         yield f'node_cpu_seconds_total{{cpu="{k // 8}",mode="{MODES[k % 8]}"}}', True
     for k in range(each):
-        yield f'http_requests_total{{code="{500 if k % 4 == 0 else 200}",handler="/api/v1/resource{k // 4}",pod="web-{k % 40}"}}', True
+        yield (
+            f'http_requests_total{{code="{500 if k % 4 == 0 else 200}",handler="/api/v1/resource{k // 4}",pod="web-{k % 40}"}}',
+            True,
+        )
     for k in range(each):
-        yield f'http_request_duration_seconds_bucket{{handler="/api/v1/resource{k // 12}",le="{BOUNDS[k % 12]}"}}', True
+        yield (
+            f'http_request_duration_seconds_bucket{{handler="/api/v1/resource{k // 12}",le="{BOUNDS[k % 12]}"}}',
+            True,
+        )
     for k in range(each):
-        yield f'container_memory_working_set_bytes{{namespace="ns-{k % 20}",pod="web-{k}",container="app"}}', False
+        yield (
+            f'container_memory_working_set_bytes{{namespace="ns-{k % 20}",pod="web-{k}",container="app"}}',
+            False,
+        )
     for k in range(each):
-        yield f'kube_pod_status_phase{{namespace="ns-{k % 20}",phase="{"Running" if k % 5 else "Pending"}",pod="web-{k}"}}', False
+        yield (
+            f'kube_pod_status_phase{{namespace="ns-{k % 20}",phase="{"Running" if k % 5 else "Pending"}",pod="web-{k}"}}',
+            False,
+        )
     for k in range(count - 5 * each):
         yield f'node_filesystem_avail_bytes{{device="/dev/sd{k}",mountpoint="/data/{k}"}}', False
 
@@ -95,28 +113,47 @@ class Exporter:
 
 def recording(i, targets):
     t = i % targets
-    return (f'sum by (code) (rate(http_requests_total{{handler="/api/v1/resource{i % 12}"}}[30s]))',
-            f'avg by (instance, mode) (rate(node_cpu_seconds_total{{instance="t{t}"}}[30s]))',
-            f'histogram_quantile(0.9, sum by (le) (rate(http_request_duration_seconds_bucket{{handler="/api/v1/resource{i % 4}"}}[30s])))',
-            f'max by (namespace) (container_memory_working_set_bytes{{namespace="ns-{i % 20}"}})',
-            f'sum(kube_pod_status_phase{{phase="Running",instance=~"t{t}|t{(t + 1) % targets}"}} == 1)')[i % 5]
+    return (
+        f'sum by (code) (rate(http_requests_total{{handler="/api/v1/resource{i % 12}"}}[30s]))',
+        f'avg by (instance, mode) (rate(node_cpu_seconds_total{{instance="t{t}"}}[30s]))',
+        f'histogram_quantile(0.9, sum by (le) (rate(http_request_duration_seconds_bucket{{handler="/api/v1/resource{i % 4}"}}[30s])))',
+        f'max by (namespace) (container_memory_working_set_bytes{{namespace="ns-{i % 20}"}})',
+        f'sum(kube_pod_status_phase{{phase="Running",instance=~"t{t}|t{(t + 1) % targets}"}} == 1)',
+    )[i % 5]
 
 
 def alerting(i, targets):
     t = i % targets
-    return (f'rate(http_requests_total{{code="500",instance="t{t}"}}[30s]) > 1e12', f'node_filesystem_avail_bytes{{instance="t{t}"}} < 0',
-            f'up{{instance="t{t}"}} == 0', f'kube_pod_status_phase{{phase="Running",instance="t{t}"}} == 2',
-            f'sum by (namespace) (container_memory_working_set_bytes{{instance="t{t}"}}) > 1e15')[i % 5]
+    return (
+        f'rate(http_requests_total{{code="500",instance="t{t}"}}[30s]) > 1e12',
+        f'node_filesystem_avail_bytes{{instance="t{t}"}} < 0',
+        f'up{{instance="t{t}"}} == 0',
+        f'kube_pod_status_phase{{phase="Running",instance="t{t}"}} == 2',
+        f'sum by (namespace) (container_memory_working_set_bytes{{instance="t{t}"}}) > 1e15',
+    )[i % 5]
 
 
 def rules(targets):
     groups = []
     for g in range(GROUPS):
         first = g // 2 * RULES
-        groups.append({"name": f"g{g}", "rules": [
-            {"record": f"bench:r{i}", "expr": recording(i, targets)} if g % 2 == 0 else
-            {"alert": f"Bench{i}", "expr": alerting(i, targets), "for": "1m", "labels": {"severity": "page"},
-             "annotations": {"summary": "{{ $labels.instance }} has {{ $value }}"}} for i in range(first, first + RULES)]})
+        groups.append(
+            {
+                "name": f"g{g}",
+                "rules": [
+                    {"record": f"bench:r{i}", "expr": recording(i, targets)}
+                    if g % 2 == 0
+                    else {
+                        "alert": f"Bench{i}",
+                        "expr": alerting(i, targets),
+                        "for": "1m",
+                        "labels": {"severity": "page"},
+                        "annotations": {"summary": "{{ $labels.instance }} has {{ $value }}"},
+                    }
+                    for i in range(first, first + RULES)
+                ],
+            }
+        )
     return {"groups": groups}
 
 
@@ -134,7 +171,9 @@ def load(peer, path, groups):
 
 def evaluations(peer):
     text = peer.call("GET", "/metrics").decode()
-    return sum(float(v) for v in re.findall(r"^prometheus_rule_evaluations_total\{.*\} (\S+)$", text, re.M))
+    return sum(
+        float(v) for v in re.findall(r"^prometheus_rule_evaluations_total\{.*\} (\S+)$", text, re.M)
+    )
 
 
 def instant_queries(peer):
@@ -157,17 +196,35 @@ def measure(binary, name, exporter, targets, seconds):
     with open(path, "w", encoding="ascii") as f:
         f.write("groups: []\n")
     with open(config, "w", encoding="ascii") as f:
-        f.write(CONFIG % {"interval": INTERVAL, "rules": path, "port": exporter.port,
-                          "targets": ", ".join(f"t{t}" for t in range(targets))})
-    peer = Peer(binary, name, [f"--config.file={config}", f"--storage.tsdb.path={folder}/data", "--web.enable-lifecycle",
-                               "--web.listen-address=127.0.0.1:{port}", "--log.level=error"])
+        f.write(
+            CONFIG
+            % {
+                "interval": INTERVAL,
+                "rules": path,
+                "port": exporter.port,
+                "targets": ", ".join(f"t{t}" for t in range(targets)),
+            }
+        )
+    peer = Peer(
+        binary,
+        name,
+        [
+            f"--config.file={config}",
+            f"--storage.tsdb.path={folder}/data",
+            "--web.enable-lifecycle",
+            "--web.listen-address=127.0.0.1:{port}",
+            "--log.level=error",
+        ],
+    )
     time.sleep(4 * INTERVAL)
     alone = cpus(peer, seconds)
     load(peer, path, rules(targets))
     time.sleep(3 * INTERVAL)
     before, started = evaluations(peer), time.monotonic()
     with_rules = cpus(peer, seconds)
-    rate = (evaluations(peer) - before) / (time.monotonic() - started)  # who cannot keep up leaves some out
+    rate = (evaluations(peer) - before) / (
+        time.monotonic() - started
+    )  # who cannot keep up leaves some out
     groups = json.loads(peer.call("GET", "/api/v1/rules"))["data"]["groups"]
     bad = [r["lastError"] for g in groups for r in g["rules"] if r["health"] != "ok"]
     if bad or len(groups) != GROUPS:
@@ -185,7 +242,10 @@ def run(opt):
     exporter = Exporter(count)
     peer = measure(opt.prometheus, "prometheus", exporter, targets, seconds)
     own = measure(os.path.join(opt.bin, "tocsin"), "tocsin", exporter, targets, seconds)
-    rows = [("CPU of an evaluation", peer[0], own[0], "us", False, "10x"), ("time of an evaluation", peer[1], own[1], "us", False, ""),
-            ("memory", peer[2], own[2], "MiB", False, ""),
-            (f"CPU of {len(INSTANT)} instant queries, by HTTP", peer[3], own[3], "ms", False, "10x")]
+    rows = [
+        ("CPU of an evaluation", peer[0], own[0], "us", False, "10x"),
+        ("time of an evaluation", peer[1], own[1], "us", False, ""),
+        ("memory", peer[2], own[2], "MiB", False, ""),
+        (f"CPU of {len(INSTANT)} instant queries, by HTTP", peer[3], own[3], "ms", False, "10x"),
+    ]
     show(f"{GROUPS * RULES} rules over {targets * count} series, each {INTERVAL} s", rows)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """./dev bench NAME [--quick]: the real peer and tocsin on the same work in one run; ratios are what to trust.
 `all` runs every one of them and writes their tables into docs/performance.md, below its own text."""
+
 import argparse
 import importlib
 import math
@@ -12,10 +13,15 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import harness  # noqa: E402
 
-KNOWN = sorted(f[:-3] for f in os.listdir(os.path.dirname(os.path.abspath(__file__)))
-               if f.endswith(".py") and f not in ("run.py", "harness.py", "production.py"))
+KNOWN = sorted(
+    f[:-3]
+    for f in os.listdir(os.path.dirname(os.path.abspath(__file__)))
+    if f.endswith(".py") and f not in ("run.py", "harness.py", "production.py")
+)
 
-PAGE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "docs", "performance.md")
+PAGE = os.path.join(
+    os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "docs", "performance.md"
+)
 
 
 def version(binary):
@@ -44,7 +50,9 @@ def write_page(opt, tables):
         for what, peer, own, unit, more, _ in rows:
             ratio = f"{harness.ratio(peer, own, more):.1f}x" if peer and own else ""
             if not math.isnan(peer + own):
-                text += f"| {what.strip()} | {number(peer)} {unit} | {number(own)} {unit} | {ratio} |\n"
+                text += (
+                    f"| {what.strip()} | {number(peer)} {unit} | {number(own)} {unit} | {ratio} |\n"
+                )
     with open(PAGE, "w", encoding="utf-8") as f:
         f.write(text)
 
@@ -54,15 +62,32 @@ def main():
     parser.add_argument("name", choices=KNOWN + ["all"])
     parser.add_argument("--bin", required=True)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--only", default="", help="of the parts of a bench that has several (bursts, tsdb): those with this text")
-    parser.add_argument("--alertmanager", default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"))
+    parser.add_argument(
+        "--only",
+        default="",
+        help="of the parts of a bench that has several (bursts, tsdb): those with this text",
+    )
+    parser.add_argument(
+        "--alertmanager",
+        default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"),
+    )
     parser.add_argument("--prometheus", default=shutil.which("prometheus"))
-    parser.add_argument("--thanos", default=shutil.which("thanos"), help="of longterm, which `all` leaves out without it: Debian has none")
-    parser.add_argument("--vmagent", default=shutil.which("vmagent"), help="of scrape; Debian has it in victoria-metrics")
+    parser.add_argument(
+        "--thanos",
+        default=shutil.which("thanos"),
+        help="of longterm, which `all` leaves out without it: Debian has none",
+    )
+    parser.add_argument(
+        "--vmagent",
+        default=shutil.which("vmagent"),
+        help="of scrape; Debian has it in victoria-metrics",
+    )
     opt = parser.parse_args()
     if opt.name == "longterm" and not opt.thanos:
         parser.error("longterm needs --thanos")
-    compared = [n for n in KNOWN if n != "bursts" and (n != "longterm" or opt.thanos)]  # bursts has no peer
+    compared = [
+        n for n in KNOWN if n != "bursts" and (n != "longterm" or opt.thanos)
+    ]  # bursts has no peer
     for name in compared if opt.name == "all" else [opt.name]:
         importlib.import_module(name).run(opt)
     if opt.name == "all":

@@ -4,6 +4,7 @@ pages   what a page costs between the network and the disk (bench/scrape_page.c)
 steady  50 targets of 2,000 series every second, a tenth of the values changes
 many    10,000 targets of 10 series every 10 seconds, beside 500 that never answer: are they asked when they are due (tocsin alone)?
 CPU seconds are what to trust on a busy machine. --only runs one part."""
+
 import os
 import re
 import shutil
@@ -25,7 +26,12 @@ scrape_configs:
 class Exporter:
     def __init__(self, opt, targets, series):
         self.port = free_port()
-        self.p = subprocess.Popen([os.path.join(opt.bin, "bench", "bench_exporter"), *map(str, (self.port, targets, series))])
+        self.p = subprocess.Popen(
+            [
+                os.path.join(opt.bin, "bench", "bench_exporter"),
+                *map(str, (self.port, targets, series)),
+            ]
+        )
 
     def served(self):
         with urllib.request.urlopen(f"http://127.1.0.1:{self.port}/stats", timeout=30) as answer:
@@ -50,14 +56,34 @@ class Exporter:
 def server(binary, name, exporter, targets, interval, more=""):
     folder = scratch()
     config = os.path.join(folder, "prometheus.yml")
-    names = ", ".join(f"'127.1.{(i + 1) >> 8}.{(i + 1) & 255}:{exporter.port}'" for i in range(targets))
+    names = ", ".join(
+        f"'127.1.{(i + 1) >> 8}.{(i + 1) & 255}:{exporter.port}'" for i in range(targets)
+    )
     with open(config, "w", encoding="ascii") as f:
         f.write(CONFIG.format(interval=interval, targets=names) + more)
     if name == "vmagent":  # it has no store: what it scrapes goes into its queue on disk
-        return Peer(binary, name, [f"-promscrape.config={config}", f"-remoteWrite.tmpDataPath={folder}/data", "-loggerLevel=ERROR",
-                                   f"-remoteWrite.url=http://127.0.0.1:{free_port()}/", "-httpListenAddr=127.0.0.1:{port}"], ready="/health")
-    return Peer(binary, name, [f"--config.file={config}", f"--storage.tsdb.path={folder}/data", "--log.level=error",
-                               "--web.listen-address=127.0.0.1:{port}"])
+        return Peer(
+            binary,
+            name,
+            [
+                f"-promscrape.config={config}",
+                f"-remoteWrite.tmpDataPath={folder}/data",
+                "-loggerLevel=ERROR",
+                f"-remoteWrite.url=http://127.0.0.1:{free_port()}/",
+                "-httpListenAddr=127.0.0.1:{port}",
+            ],
+            ready="/health",
+        )
+    return Peer(
+        binary,
+        name,
+        [
+            f"--config.file={config}",
+            f"--storage.tsdb.path={folder}/data",
+            "--log.level=error",
+            "--web.listen-address=127.0.0.1:{port}",
+        ],
+    )
 
 
 def steady(binary, name, opt, targets=50, series=2000, more=""):
@@ -80,7 +106,12 @@ def steady(binary, name, opt, targets=50, series=2000, more=""):
 
 def delays(peer):
     text = peer.call("GET", "/metrics").decode()
-    return {k: float(v) for k, v in re.findall(r'tocsin_scrape_start_delay_seconds_bucket\{le="([^"]+)"\} (\S+)', text)}
+    return {
+        k: float(v)
+        for k, v in re.findall(
+            r'tocsin_scrape_start_delay_seconds_bucket\{le="([^"]+)"\} (\S+)', text
+        )
+    }
 
 
 def many(opt, targets):
@@ -97,15 +128,21 @@ def many(opt, targets):
     scrapes = after["+Inf"] - before["+Inf"]
     print(f"\n{targets:,} targets every 10 s, tocsin alone")
     for le in ("0.001", "0.01", "0.05", "1"):
-        print(f"  {'asked within ' + le + ' s of when it was due':44}{(after[le] - before[le]) / scrapes * 100:>11.2f} %")
-    print(f"  {'CPU a scrape':44}{cpu / scrapes * 1e6:>11.1f} us\n  {'resident':44}{peer.memory()[0]:>11.1f} MiB")
+        print(
+            f"  {'asked within ' + le + ' s of when it was due':44}{(after[le] - before[le]) / scrapes * 100:>11.2f} %"
+        )
+    print(
+        f"  {'CPU a scrape':44}{cpu / scrapes * 1e6:>11.1f} us\n  {'resident':44}{peer.memory()[0]:>11.1f} MiB"
+    )
     print(f"  {'descriptors':44}{len(os.listdir(f'/proc/{peer.p.pid}/fd')):>11}")
     peer.stop()
     exporter.stop()
 
 
 def run(opt):
-    subprocess.run(["ninja", "--quiet", "-C", opt.bin, "bench_exporter", "bench_scrape_page"], check=True)
+    subprocess.run(
+        ["ninja", "--quiet", "-C", opt.bin, "bench_exporter", "bench_scrape_page"], check=True
+    )
     if opt.only in "pages":
         folder = scratch()
         print("\nPages of 2,000 series, tocsin alone", flush=True)
@@ -114,13 +151,22 @@ def run(opt):
     if opt.only in "steady":
         theirs = steady(opt.prometheus, "prometheus", opt)
         ours = steady(os.path.join(opt.bin, "tocsin"), "tocsin", opt)
-        show("50 targets of 2,000 series every second",
-             [("first scrapes, CPU seconds", theirs[0], ours[0], "s", False, ""),
-              ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "10x"),
-              ("resident", theirs[2], ours[2], "MiB", False, "4x")])
+        show(
+            "50 targets of 2,000 series every second",
+            [
+                ("first scrapes, CPU seconds", theirs[0], ours[0], "s", False, ""),
+                ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "10x"),
+                ("resident", theirs[2], ours[2], "MiB", False, "4x"),
+            ],
+        )
         if opt.vmagent:
             theirs = steady(opt.vmagent, "vmagent", opt)
-            show("The same beside vmagent", [("CPU seconds a million samples", theirs[1], ours[1], "s", False, "1x"),
-                                             ("resident", theirs[2], ours[2], "MiB", False, "")])
+            show(
+                "The same beside vmagent",
+                [
+                    ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "1x"),
+                    ("resident", theirs[2], ours[2], "MiB", False, ""),
+                ],
+            )
     if opt.only in "many":
         many(opt, 1000 if opt.quick else 10000)

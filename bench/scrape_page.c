@@ -26,7 +26,8 @@ static double cpu(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static enum append_status forget(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status forget(struct appender *a, series_ref *ref, const struct labels *ls,
+                                 int64_t t, double v)
 {
     (void)a;
     (void)ls;
@@ -41,10 +42,14 @@ static void write_page(struct buf *b, int target, int page)
     static const char *const methods[] = { "GET", "POST", "PUT", "DELETE" };
     for (int i = 0; i < SERIES; i++) {
         if (i % 40 == 0)
-            buf_printf(b, "# HELP http_requests_%d_total The number of requests.\n# TYPE http_requests_%d_total counter\n", i / 40, i / 40);
+            buf_printf(b,
+                       "# HELP http_requests_%d_total The number of requests.\n# TYPE "
+                       "http_requests_%d_total counter\n",
+                       i / 40, i / 40);
         int changes = (i * 7 + page) % 10 == 0 ? page : 0;
-        buf_printf(b, "http_requests_%d_total{code=\"%d\",handler=\"/api/v%d/users\",method=\"%s\"} %d\n", i / 40, 200 + i % 10,
-                   i % 7, methods[i % 4], 1000 * target + i * 13 + changes);
+        buf_printf(
+            b, "http_requests_%d_total{code=\"%d\",handler=\"/api/v%d/users\",method=\"%s\"} %d\n",
+            i / 40, 200 + i % 10, i % 7, methods[i % 4], 1000 * target + i * 13 + changes);
     }
 }
 
@@ -61,9 +66,16 @@ struct bench {
 
 static void scrape(struct bench *b, struct appender *a, int target, int page)
 {
-    const struct intake_rules rules = { .config = &b->config, .target = { b->labels[target], 2 }, .schema_max = 8 };
-    const struct intake_page p = { .rules = &rules, .cache = &b->caches[target], .appender = a, .stats = &b->stats,
-                                   .body = buf_view(&b->pages[page][target]), .t = b->t, .t_max = INT64_MAX };
+    const struct intake_rules rules = { .config = &b->config,
+                                        .target = { b->labels[target], 2 },
+                                        .schema_max = 8 };
+    const struct intake_page p = { .rules = &rules,
+                                   .cache = &b->caches[target],
+                                   .appender = a,
+                                   .stats = &b->stats,
+                                   .body = buf_view(&b->pages[page][target]),
+                                   .t = b->t,
+                                   .t_max = INT64_MAX };
     struct err err = { 0 };
     enum intake_state state = INTAKE_MORE;
     intake_begin(&b->intake, &p);
@@ -95,7 +107,8 @@ static void use_caches(void)
 
 static void show(const char *name, double seconds, size_t bytes, double samples)
 {
-    printf("%-8s %.4f s per million samples, %.2f GB/s\n", name, seconds / samples * 1e6, (double)bytes / seconds / 1e9);
+    printf("%-8s %.4f s per million samples, %.2f GB/s\n", name, seconds / samples * 1e6,
+           (double)bytes / seconds / 1e9);
 }
 
 static void parse(struct bench *b, int target, int page)
@@ -164,7 +177,9 @@ int main(int argc, char **argv)
     char dir[] = "/tmp/scrape_page.XXXXXX";
     struct tsdb *db;
     struct err err = { 0 };
-    const struct tsdb_options o = { .fs = fs_posix(), .dir = argc > 1 ? str_c(argv[1]) : str_c(mkdtemp(dir)), .seed = 3,
+    const struct tsdb_options o = { .fs = fs_posix(),
+                                    .dir = argc > 1 ? str_c(argv[1]) : str_c(mkdtemp(dir)),
+                                    .seed = 3,
                                     .compression = TSDB_SNAPPY };
     b->t = (wall_ms)time(NULL) * 1000;
     if (!tsdb_open(&o, b->t, &db, &err)) {

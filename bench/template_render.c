@@ -8,13 +8,19 @@
 
 static const char json[] =
     "{\"receiver\":\"team-x\",\"status\":\"firing\",\"alerts\":["
-    "{\"status\":\"firing\",\"labels\":{\"alertname\":\"HighCPU\",\"instance\":\"web-1:9100\",\"job\":\"node\","
-    "\"severity\":\"critical\"},\"annotations\":{\"summary\":\"CPU is high\",\"description\":\"CPU > 90% for 5m\"},"
-    "\"startsAt\":\"2024-01-02T03:04:05Z\",\"generatorURL\":\"http://prom.example/graph?g0.expr=up\"},"
-    "{\"status\":\"firing\",\"labels\":{\"alertname\":\"HighCPU\",\"instance\":\"web-2:9100\",\"job\":\"node\","
+    "{\"status\":\"firing\",\"labels\":{\"alertname\":\"HighCPU\",\"instance\":\"web-1:9100\","
+    "\"job\":\"node\","
+    "\"severity\":\"critical\"},\"annotations\":{\"summary\":\"CPU is high\",\"description\":\"CPU "
+    "> 90% for 5m\"},"
+    "\"startsAt\":\"2024-01-02T03:04:05Z\",\"generatorURL\":\"http://prom.example/"
+    "graph?g0.expr=up\"},"
+    "{\"status\":\"firing\",\"labels\":{\"alertname\":\"HighCPU\",\"instance\":\"web-2:9100\","
+    "\"job\":\"node\","
     "\"severity\":\"critical\"},\"annotations\":{\"summary\":\"CPU is high\"},"
-    "\"startsAt\":\"2024-01-02T03:04:05Z\",\"generatorURL\":\"http://prom.example/graph?g0.expr=up\"}],"
-    "\"groupLabels\":{\"alertname\":\"HighCPU\"},\"commonLabels\":{\"alertname\":\"HighCPU\",\"job\":\"node\","
+    "\"startsAt\":\"2024-01-02T03:04:05Z\",\"generatorURL\":\"http://prom.example/"
+    "graph?g0.expr=up\"}],"
+    "\"groupLabels\":{\"alertname\":\"HighCPU\"},\"commonLabels\":{\"alertname\":\"HighCPU\","
+    "\"job\":\"node\","
     "\"severity\":\"critical\"},\"commonAnnotations\":{\"summary\":\"CPU is high\"},"
     "\"externalURL\":\"http://am.example:9093\"}";
 
@@ -52,11 +58,16 @@ int main(int argc, char **argv)
     static const char *const title[] = { "{{ template \"slack.default.title\" . }}" };
     static const char *const list[] = { "{{ template \"__text_alert_list\" .Alerts }}" };
     static const char *const slack[] = {
-        "{{ template \"slack.default.title\" . }}",     "{{ template \"slack.default.titlelink\" . }}",
-        "{{ template \"slack.default.pretext\" . }}",   "{{ template \"slack.default.text\" . }}",
-        "{{ template \"slack.default.fallback\" . }}",  "{{ template \"slack.default.callbackid\" . }}",
-        "{{ template \"slack.default.footer\" . }}",    "{{ template \"slack.default.color\" . }}",
-        "{{ template \"slack.default.username\" . }}",  "{{ template \"slack.default.iconemoji\" . }}",
+        "{{ template \"slack.default.title\" . }}",
+        "{{ template \"slack.default.titlelink\" . }}",
+        "{{ template \"slack.default.pretext\" . }}",
+        "{{ template \"slack.default.text\" . }}",
+        "{{ template \"slack.default.fallback\" . }}",
+        "{{ template \"slack.default.callbackid\" . }}",
+        "{{ template \"slack.default.footer\" . }}",
+        "{{ template \"slack.default.color\" . }}",
+        "{{ template \"slack.default.username\" . }}",
+        "{{ template \"slack.default.iconemoji\" . }}",
         "{{ template \"slack.default.iconurl\" . }}",
     };
     static const char *const email[] = { "{{ template \"email.default.html\" . }}" };

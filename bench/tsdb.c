@@ -9,13 +9,13 @@
  * One line a figure: name, value. bench/tsdb.py runs it beside the real peer.
  *
  * Series look like node_exporter's: targets of 1000 series, 10 labels, counters, gauges and constants at 15 s. */
+#include "tsdb/tsdb.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/rng.h"
 #include "block/chunkenc/xor.h"
 #include "io/fs_posix.h"
-#include "tsdb/tsdb.h"
 #include "wire/pb.h"
 #include "wire/snappy.h"
 
@@ -79,13 +79,15 @@ static void make_labels(struct arena *a, size_t series, struct labels *out)
 {
     struct label *v = arena_alloc_array(a, LABELS, sizeof *v);
     size_t target = series / TARGET, n = series % TARGET;
-    static const char *const modes[] = { "idle", "user", "system", "iowait", "irq", "softirq", "steal", "nice" };
+    static const char *const modes[] = { "idle", "user",    "system", "iowait",
+                                         "irq",  "softirq", "steal",  "nice" };
     v[0] = (struct label){ STR("__name__"), arena_printf(a, "node_metric_%zu_total", n / 8) };
     v[1] = (struct label){ STR("cluster"), STR("production-eu-west-1") };
     v[2] = (struct label){ STR("cpu"), arena_printf(a, "%zu", n % 64) };
     v[3] = (struct label){ STR("datacenter"), arena_printf(a, "dc-%zu", target % 4) };
     v[4] = (struct label){ STR("env"), STR("prod") };
-    v[5] = (struct label){ STR("instance"), arena_printf(a, "node-%05zu.example.internal:9100", target) };
+    v[5] = (struct label){ STR("instance"),
+                           arena_printf(a, "node-%05zu.example.internal:9100", target) };
     v[6] = (struct label){ STR("job"), STR("node-exporter") };
     v[7] = (struct label){ STR("mode"), str_c(modes[n % 8]) };
     v[8] = (struct label){ STR("pod"), arena_printf(a, "node-exporter-%05zu-x7k2p", target) };
@@ -105,7 +107,9 @@ struct bench {
 static void open_db(struct bench *b, const char *dir, unsigned threads)
 {
     struct err err = { 0 };
-    struct tsdb_options o = { .fs = fs_posix(), .dir = str_c(dir), .seed = 42, .replay_threads = threads, .no_lock = true };
+    struct tsdb_options o = {
+        .fs = fs_posix(), .dir = str_c(dir), .seed = 42, .replay_threads = threads, .no_lock = true
+    };
     if (!tsdb_open(&o, b->start, &b->db, &err))
         die("open", &err);
 }
@@ -115,17 +119,21 @@ static double next_value(struct bench *b, size_t i)
 {
     double v = b->values[i];
     switch (i % 20) {
-    case 0: return (double)rng_below(&b->rng, 100000) / 100;
+    case 0:
+        return (double)rng_below(&b->rng, 100000) / 100;
     case 1:
     case 2:
     case 3:
-    case 4: return v + (double)rng_below(&b->rng, 100);
+    case 4:
+        return v + (double)rng_below(&b->rng, 100);
     case 5:
     case 6:
     case 7:
     case 8:
-    case 9: return v + 15;
-    default: return v ? v : (double)(i % 7);
+    case 9:
+        return v + 15;
+    default:
+        return v ? v : (double)(i % 7);
     }
 }
 
@@ -217,7 +225,8 @@ static void query(struct bench *b, const char *what, struct matcher *v, size_t n
     size_t series = 0, samples = 0;
     arena_init(&a, ARENA_NO_LIMIT);
     double at = cpu();
-    if (!storage_querier(tsdb_storage(b->db), &a, INT64_MIN, INT64_MAX, &q, &err) || !querier_select(q, &ms, NULL, &set, &err))
+    if (!storage_querier(tsdb_storage(b->db), &a, INT64_MIN, INT64_MAX, &q, &err) ||
+        !querier_select(q, &ms, NULL, &set, &err))
         die("select", &err);
     while (series_set_next(set, &s, &err) && s) {
         series++;
@@ -242,7 +251,8 @@ static void queries(struct bench *b, const char *dir)
     struct matcher v[2];
     struct err err = { 0 };
     open_db(b, dir, 0);
-    if (!matcher_init(&v[0], MATCH_EQ, STR("instance"), STR("node-00000.example.internal:9100"), &err))
+    if (!matcher_init(&v[0], MATCH_EQ, STR("instance"), STR("node-00000.example.internal:9100"),
+                      &err))
         die("matcher", &err);
     query(b, "one_target", v, 1, true);
     matcher_deinit(&v[0]);
@@ -345,7 +355,8 @@ static void post(struct client *c)
     buf_reset(&c->request);
     buf_printf(&c->request,
                "POST /api/v1/write HTTP/1.1\r\nHost: localhost\r\nContent-Encoding: snappy\r\n"
-               "Content-Type: application/x-protobuf\r\nX-Prometheus-Remote-Write-Version: 0.1.0\r\nContent-Length: %zu\r\n\r\n",
+               "Content-Type: application/x-protobuf\r\nX-Prometheus-Remote-Write-Version: "
+               "0.1.0\r\nContent-Length: %zu\r\n\r\n",
                c->body.n);
     buf_str(&c->request, buf_view(&c->body));
     for (size_t at = 0; at < c->request.n;) {
@@ -365,7 +376,9 @@ static void post(struct client *c)
 static void send_all(struct bench *b, size_t port, size_t series, size_t scrapes)
 {
     struct client c = { .fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0) };
-    struct sockaddr_in to = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = { htonl(INADDR_LOOPBACK) } };
+    struct sockaddr_in to = { .sin_family = AF_INET,
+                              .sin_port = htons((uint16_t)port),
+                              .sin_addr = { htonl(INADDR_LOOPBACK) } };
     if (c.fd < 0 || connect(c.fd, (const struct sockaddr *)&to, sizeof to) != 0)
         die("connect", &(struct err){ .text = "no server" });
     arena_init(&c.arena, ARENA_NO_LIMIT);
@@ -376,7 +389,8 @@ static void send_all(struct bench *b, size_t port, size_t series, size_t scrapes
             buf_reset(&c.message);
             arena_reset(&c.arena);
             for (size_t i = from; i < from + TARGET && i < series; i++)
-                put_series(b, &c, i, b->start + (int64_t)s * STEP_MS + (int64_t)(from / TARGET % STEP_MS));
+                put_series(b, &c, i,
+                           b->start + (int64_t)s * STEP_MS + (int64_t)(from / TARGET % STEP_MS));
             post(&c);
         }
     }
@@ -387,7 +401,8 @@ int main(int argc, char **argv)
 {
     static struct bench b;
     const char *what = argc > 2 ? argv[1] : "";
-    b.start = ((int64_t)time(NULL) - 8 * 3600) / 7200 * 7200 * 1000; /* the peer rejects what is too old */
+    b.start = ((int64_t)time(NULL) - 8 * 3600) / 7200 * 7200 *
+              1000; /* the peer rejects what is too old */
     log_configure(LOG_ERROR, LOG_LOGFMT);
     if (strcmp(what, "fill") == 0 && argc == 5)
         fill(&b, argv[2], number(argv[3]), number(argv[4]));
@@ -400,7 +415,8 @@ int main(int argc, char **argv)
     else if (strcmp(what, "send") == 0 && argc == 5)
         send_all(&b, number(argv[2]), number(argv[3]), number(argv[4]));
     else
-        return fprintf(stderr, "usage: tsdb fill DIR SERIES SCRAPES | replay DIR THREADS | query DIR | decode SERIES |\n"
+        return fprintf(stderr, "usage: tsdb fill DIR SERIES SCRAPES | replay DIR THREADS | query "
+                               "DIR | decode SERIES |\n"
                                "            send PORT SERIES SCRAPES\n"),
                2;
     fflush(stdout);

@@ -5,6 +5,7 @@ Lines are drawn uniformly from the functions of all cores, whether tests reach t
 tests themselves. A fault that does not compile does not count. Each meets the tests in C that reach its line (measured in the
 coverage build), nearest first, until one fails or hangs. End-to-end tests take no part. Fails if less than 90 % are caught.
 """
+
 import argparse
 import bisect
 import collections
@@ -36,22 +37,64 @@ COPY = os.path.join(ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
 PERCENT_MIN = 90
 PROGRAMS_MAX = 12  # a line of base/ is reached by hundreds
-EDGES = ("io", "ctl", "process", "alertmanager", "prometheus", "thanos", "app", "cmd")  # and every *_io.c
-SWAPS = {"==": "!=", "!=": "==", "<": "<=", "<=": "<", ">": ">=", ">=": ">", "&&": "||", "||": "&&", "true": "false", "false": "true",
-         "+": "-", "-": "+", "*": "/", "/": "*", "%": "/", "+=": "-=", "-=": "+=", "<<": ">>", ">>": "<<"}
+EDGES = (
+    "io",
+    "ctl",
+    "process",
+    "alertmanager",
+    "prometheus",
+    "thanos",
+    "app",
+    "cmd",
+)  # and every *_io.c
+SWAPS = {
+    "==": "!=",
+    "!=": "==",
+    "<": "<=",
+    "<=": "<",
+    ">": ">=",
+    ">=": ">",
+    "&&": "||",
+    "||": "&&",
+    "true": "false",
+    "false": "true",
+    "+": "-",
+    "-": "+",
+    "*": "/",
+    "/": "*",
+    "%": "/",
+    "+=": "-=",
+    "-=": "+=",
+    "<<": ">>",
+    ">>": "<<",
+}
 # kind: what is looked for in a line without its comments and strings, and what takes its place.
 FAULTS = {
     "comparison": (r"(?<= )(?:[=!]=|[<>]=?)(?= |$)", SWAPS.get),
-    "condition": (r"&&|\|\||!(?!=)|(?<=\bif )\(.*\)(?=(?: \{)?\s*$)", lambda old: "" if old == "!" else SWAPS.get(old, f"(!{old})")),
+    "condition": (
+        r"&&|\|\||!(?!=)|(?<=\bif )\(.*\)(?=(?: \{)?\s*$)",
+        lambda old: "" if old == "!" else SWAPS.get(old, f"(!{old})"),
+    ),
     "arithmetic": (r"(?<= )(?:[-+*/%]|[-+]=|<<|>>)(?= |$)", SWAPS.get),
-    "constant": (r"(?<![\w.])(?:true|false|0|[1-9]\d*)(?![\w.])", lambda old: SWAPS.get(old) or str(int(old) + 1)),
-    "statement": (r"^ +(?:break|continue|return|[*\w.>\[\]-]+(?:\(.*\)|\+\+|--| [-+|&]?= .*));", lambda old: old[:-len(old.lstrip())] + "{}"),
+    "constant": (
+        r"(?<![\w.])(?:true|false|0|[1-9]\d*)(?![\w.])",
+        lambda old: SWAPS.get(old) or str(int(old) + 1),
+    ),
+    "statement": (
+        r"^ +(?:break|continue|return|[*\w.>\[\]-]+(?:\(.*\)|\+\+|--| [-+|&]?= .*));",
+        lambda old: old[: -len(old.lstrip())] + "{}",
+    ),
 }
 
 
 def programs():
     """Returns the command of each C test by the name of its target, as CTest lists them for the coverage build."""
-    listing = subprocess.run(["ctest", "--preset", "cover", "--show-only=json-v1"], cwd=ROOT, capture_output=True, check=True).stdout
+    listing = subprocess.run(
+        ["ctest", "--preset", "cover", "--show-only=json-v1"],
+        cwd=ROOT,
+        capture_output=True,
+        check=True,
+    ).stdout
     found = {}
     for test in json.loads(listing)["tests"]:
         labels = next(p["value"] for p in test["properties"] if p["name"] == "LABELS")
@@ -62,7 +105,14 @@ def programs():
 
 def execute(argv, env, cpu_seconds=3600):
     """Whether it ended well, and the CPU seconds that it took. Who spins is ended by CPU time, which load does not stretch."""
-    process = subprocess.Popen(argv, cwd=ROOT, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0)
+    process = subprocess.Popen(
+        argv,
+        cwd=ROOT,
+        env=env,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        process_group=0,
+    )
     resource.prlimit(process.pid, resource.RLIMIT_CPU, (cpu_seconds, cpu_seconds))
     watch = threading.Timer(min(20 * cpu_seconds, 1200), os.killpg, (process.pid, signal.SIGKILL))
     watch.start()
@@ -78,7 +128,9 @@ def execute(argv, env, cpu_seconds=3600):
 def lines_of(objects):
     """{file of src/: {line: count}} for files that gcov reads."""
     files = collections.defaultdict(collections.Counter)
-    out = subprocess.run(["gcov", "--json-format", "--stdout", *objects], cwd=COVERAGE_BUILD, capture_output=True).stdout
+    out = subprocess.run(
+        ["gcov", "--json-format", "--stdout", *objects], cwd=COVERAGE_BUILD, capture_output=True
+    ).stdout
     for text in out.splitlines():
         for file in json.loads(text)["files"]:
             path = os.path.relpath(os.path.join(COVERAGE_BUILD, file["file"]), ROOT)
@@ -104,10 +156,15 @@ def measure(argv):
     """Runs a test of the coverage build. Returns its CPU seconds and the lines that it executed, by file."""
     with tempfile.TemporaryDirectory() as counters:
         _, seconds = execute(argv, dict(os.environ, GCOV_PREFIX=counters))
-        objects = [p for p in glob.glob(counters + "/**/src/**/*.gcda", recursive=True) if has_counts(p)]
+        objects = [
+            p for p in glob.glob(counters + "/**/src/**/*.gcda", recursive=True) if has_counts(p)
+        ]
         for path in objects:
-            os.symlink(path[len(counters):-2] + "no", path[:-2] + "no")
-        return {"seconds": seconds, "lines": {path: sorted(+counts) for path, counts in lines_of(objects).items()}}
+            os.symlink(path[len(counters) : -2] + "no", path[:-2] + "no")
+        return {
+            "seconds": seconds,
+            "lines": {path: sorted(+counts) for path, counts in lines_of(objects).items()},
+        }
 
 
 def candidates():
@@ -117,7 +174,11 @@ def candidates():
         if path.split("/")[1] in EDGES or path.endswith("_io.c"):
             continue
         with open(os.path.join(ROOT, path), encoding="utf-8") as f:
-            code = re.sub(r"\b(?:ASSERT\w*|_Static_assert)\([^;]*;", lambda m: re.sub(".", " ", m[0]), tidy.strip(f.read()))
+            code = re.sub(
+                r"\b(?:ASSERT\w*|_Static_assert)\([^;]*;",
+                lambda m: re.sub(".", " ", m[0]),
+                tidy.strip(f.read()),
+            )
         inside = False
         for number, line in enumerate(code.split("\n"), 1):
             inside = line == "{" or (inside and line != "}")
@@ -138,8 +199,15 @@ def nearest(path, number, results):
     """The tests that reach a line: the file's own, its folder's, conformance runners, simulations, the rest; the cheaper first."""
     folder, stem = path.split("/")[1], os.path.basename(path)[:-2]
     order = (f"unit_{folder}_{stem}_test", f"unit_{folder}_", "conformance_", "sim_", "")
-    ranked = sorted((next(i for i, start in enumerate(order) if name.startswith(start)), result["seconds"], name)
-                    for name, result in results.items() if number in result["lines"].get(path, ()))
+    ranked = sorted(
+        (
+            next(i for i, start in enumerate(order) if name.startswith(start)),
+            result["seconds"],
+            name,
+        )
+        for name, result in results.items()
+        if number in result["lines"].get(path, ())
+    )
     return [name for _, _, name in ranked[:PROGRAMS_MAX]]
 
 
@@ -148,12 +216,26 @@ def copy_tree():
     for path in tidy.tracked():
         os.makedirs(os.path.dirname(os.path.join(COPY, path)), exist_ok=True)
         shutil.copy(os.path.join(ROOT, path), os.path.join(COPY, path))
-    subprocess.run(["cmake", "--preset", "dev", "-DTOCSIN_UI=OFF", "-DCMAKE_SUPPRESS_REGENERATION=ON",
-                    "-DCMAKE_RANLIB=/bin/true"], cwd=COPY, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [
+            "cmake",
+            "--preset",
+            "dev",
+            "-DTOCSIN_UI=OFF",
+            "-DCMAKE_SUPPRESS_REGENERATION=ON",
+            "-DCMAKE_RANLIB=/bin/true",
+        ],
+        cwd=COPY,
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
 
 
 def builds(target):
-    return subprocess.run(["ninja", "-C", BUILD, f"-j{JOBS}", target], capture_output=True).returncode == 0
+    return (
+        subprocess.run(["ninja", "-C", BUILD, f"-j{JOBS}", target], capture_output=True).returncode
+        == 0
+    )
 
 
 def main():
@@ -186,8 +268,10 @@ def main():
         target = f"CMakeFiles/tocsin_{path.split('/')[1]}.dir/{path}.o"
 
         def put(line):
-            pathlib.Path(BUILD, target).unlink(missing_ok=True)  # times of files are too coarse to go by
-            source.write_text("\n".join([*text[:number - 1], line, *text[number:]]), "utf-8")
+            pathlib.Path(BUILD, target).unlink(
+                missing_ok=True
+            )  # times of files are too coarse to go by
+            source.write_text("\n".join([*text[: number - 1], line, *text[number:]]), "utf-8")
 
         old = text[number - 1]
         kind, new = fault(rng, code, old)
@@ -206,7 +290,10 @@ def main():
         if catcher:
             print(f"caught   {path}:{number}: {kind}, by {catcher}", flush=True)
         else:
-            print(f"SURVIVED {path}:{number}: {kind}, reached by {' '.join(names) or 'none'}\n  - {old.strip()}\n  + {new.strip()}", flush=True)
+            print(
+                f"SURVIVED {path}:{number}: {kind}, reached by {' '.join(names) or 'none'}\n  - {old.strip()}\n  + {new.strip()}",
+                flush=True,
+            )
     print(", ".join(f"{kind} {caught[kind]} of {tried[kind]}" for kind in FAULTS))
     print(f"{caught.total()} of {tried.total()} caught")
     sys.exit(0 if 100 * caught.total() >= PERCENT_MIN * tried.total() else f"under {PERCENT_MIN} %")

@@ -3,6 +3,7 @@
 
 usage: tools/analyze.py [PATH...]    Files that have not changed are not analysed again.
 A file that cppcheck cannot parse fails too, since nothing in it was looked at. It stumbles over `a ? (type){ 0 } : b`."""
+
 import os
 import shutil
 import subprocess
@@ -11,31 +12,62 @@ import sys
 from tidy import ROOT, tracked
 
 # It reads no headers of the system, and must be told which of their macros are loops or types.
-DEFINES = ["_GNU_SOURCE", "__GNUC__", 'TOCSIN_VERSION="0"', "json_object_foreach(o,k,v)=while(each(o,&k,&v))",
-           "json_object_keylen_foreach(o,k,n,v)=while(each(o,&k,&n,&v))",
-           *(f"{kind}_{macro}" for kind in ("LIST", "TAILQ")
-             for macro in ("HEAD(n,t)=struct n{struct t*first;}", "ENTRY(t)=struct{struct t*next;}"))]
+DEFINES = [
+    "_GNU_SOURCE",
+    "__GNUC__",
+    'TOCSIN_VERSION="0"',
+    "json_object_foreach(o,k,v)=while(each(o,&k,&v))",
+    "json_object_keylen_foreach(o,k,n,v)=while(each(o,&k,&n,&v))",
+    *(
+        f"{kind}_{macro}"
+        for kind in ("LIST", "TAILQ")
+        for macro in ("HEAD(n,t)=struct n{struct t*first;}", "ENTRY(t)=struct{struct t*next;}")
+    ),
+]
 # Findings that were read and are none: (check, files, why). No files: anywhere.
 EXCUSED = [
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
     ("getpwuidCalled", "ctl/silence_add_cmd.c", "one thread"),
-    ("shiftTooManyBitsSigned", "", "x >> 63 spreads the sign, as gcc and clang define it; << is UBSan's to judge"),
-    ("uninitvar", "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c", "filled through a pointer"),
+    (
+        "shiftTooManyBitsSigned",
+        "",
+        "x >> 63 spreads the sign, as gcc and clang define it; << is UBSan's to judge",
+    ),
+    (
+        "uninitvar",
+        "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c",
+        "filled through a pointer",
+    ),
     ("ctuuninitvar", "crypto/hash.c", "only its address is taken"),
-    ("legacyUninitvar", "io/http_client_tls.c io/tls_session.c", "takes the member .data for the variable"),
+    (
+        "legacyUninitvar",
+        "io/http_client_tls.c io/tls_session.c",
+        "takes the member .data for the variable",
+    ),
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),
-    ("ctunullpointer", "regex/regex.cc", "a silence's matcher lacks an expression only if its operator needs none"),
+    (
+        "ctunullpointer",
+        "regex/regex.cc",
+        "a silence's matcher lacks an expression only if its operator needs none",
+    ),
     ("ctunullpointer", "tsdb/wal/record.c", "one of the two histograms is given"),
     ("autoVariables", "ctl/watch_cmd.c", "put back before the return"),
     ("autoVariables", "ctl/ctl.c promql/eval.c", "read only by what that function calls"),
-    ("returnDanglingLifetime", "prometheus/scraping.c", "the slice is a copy, its elements are not"),
+    (
+        "returnDanglingLifetime",
+        "prometheus/scraping.c",
+        "the slice is a copy, its elements are not",
+    ),
     ("memleak", "io/fs_posix.c", "the mapping is handed out in a struct"),
     ("resourceLeak", "io/kafka_producer.c", "the library stays loaded"),
 ]
 
 
 def is_excused(check, path):
-    return any(check in checks.split() and (not files or path.removeprefix("src/") in files.split()) for checks, files, _ in EXCUSED)
+    return any(
+        check in checks.split() and (not files or path.removeprefix("src/") in files.split())
+        for checks, files, _ in EXCUSED
+    )
 
 
 def main():
@@ -44,10 +76,26 @@ def main():
         sys.exit(77)
     sources = [path for path in tracked(*sys.argv[1:] or ["src"]) if path.endswith((".c", ".cc"))]
     os.makedirs(os.path.join(ROOT, "build", "cppcheck"), exist_ok=True)
-    done = subprocess.run(["cppcheck", "--quiet", "--enable=warning,portability", "--std=c11", "--library=posix", "--library=gnu", "-Isrc",
-                           *(f"-D{d}" for d in DEFINES), "--cppcheck-build-dir=build/cppcheck",
-                           f"-j{os.environ.get('TOCSIN_JOBS') or os.cpu_count()}", "--template={file}:{line}:{id}: {message}", *sources],
-                          cwd=ROOT, stderr=subprocess.PIPE, text=True, check=True)
+    done = subprocess.run(
+        [
+            "cppcheck",
+            "--quiet",
+            "--enable=warning,portability",
+            "--std=c11",
+            "--library=posix",
+            "--library=gnu",
+            "-Isrc",
+            *(f"-D{d}" for d in DEFINES),
+            "--cppcheck-build-dir=build/cppcheck",
+            f"-j{os.environ.get('TOCSIN_JOBS') or os.cpu_count()}",
+            "--template={file}:{line}:{id}: {message}",
+            *sources,
+        ],
+        cwd=ROOT,
+        stderr=subprocess.PIPE,
+        text=True,
+        check=True,
+    )
     bad = set()
     for line in done.stderr.splitlines():
         path, _, check, *_ = line.split(":") + ["", ""]

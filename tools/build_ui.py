@@ -3,6 +3,7 @@
 
 Packages are fetched once per lock file into --modules and shared by all build folders. --none writes an empty table.
 """
+
 import argparse
 import gzip
 import hashlib
@@ -12,8 +13,13 @@ import shutil
 import subprocess
 import sys
 
-TYPES = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml",
-         ".html": "text/html; charset=utf-8", ".txt": "text/plain; charset=utf-8"}
+TYPES = {
+    ".js": "text/javascript; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".html": "text/html; charset=utf-8",
+    ".txt": "text/plain; charset=utf-8",
+}
 
 
 def fetch(args):
@@ -26,8 +32,12 @@ def fetch(args):
     os.makedirs(args.modules, exist_ok=True)
     for name in ("package.json", "package-lock.json", ".npmrc"):
         shutil.copy(os.path.join(args.source, name), args.modules)
-    subprocess.run([args.npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], cwd=args.modules, check=True,
-                   stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [args.npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"],
+        cwd=args.modules,
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     with open(stamp, "w", encoding="ascii") as f:
         f.write(want)
 
@@ -38,16 +48,44 @@ def bundle(args):
     shutil.rmtree(out, ignore_errors=True)
     env = dict(os.environ, NODE_PATH=os.path.join(args.modules, "node_modules"))
     meta = os.path.join(args.out, "meta.json")
-    subprocess.run([args.esbuild, "src/main.tsx", "src/main.css", "--bundle", "--splitting", "--format=esm", "--minify", "--target=es2022",
-                    "--jsx=automatic", "--jsx-import-source=preact", "--entry-names=[name]-[hash]", "--chunk-names=[name]-[hash]",
-                    '--define:process.env.NODE_ENV="production"', "--legal-comments=linked", f"--outdir={out}", f"--metafile={meta}",
-                    "--log-level=warning"], cwd=args.source, env=env, check=True)
-    entries = {o["entryPoint"]: os.path.basename(path) for path, o in json.load(open(meta, encoding="utf-8"))["outputs"].items()
-               if o.get("entryPoint") in ("src/main.tsx", "src/main.css")}
+    subprocess.run(
+        [
+            args.esbuild,
+            "src/main.tsx",
+            "src/main.css",
+            "--bundle",
+            "--splitting",
+            "--format=esm",
+            "--minify",
+            "--target=es2022",
+            "--jsx=automatic",
+            "--jsx-import-source=preact",
+            "--entry-names=[name]-[hash]",
+            "--chunk-names=[name]-[hash]",
+            '--define:process.env.NODE_ENV="production"',
+            "--legal-comments=linked",
+            f"--outdir={out}",
+            f"--metafile={meta}",
+            "--log-level=warning",
+        ],
+        cwd=args.source,
+        env=env,
+        check=True,
+    )
+    entries = {
+        o["entryPoint"]: os.path.basename(path)
+        for path, o in json.load(open(meta, encoding="utf-8"))["outputs"].items()
+        if o.get("entryPoint") in ("src/main.tsx", "src/main.css")
+    }
     page = open(os.path.join(args.source, "src", "index.html"), encoding="utf-8").read()
-    page = page.replace("@SCRIPT@", "assets/" + entries["src/main.tsx"]).replace("@STYLE@", "assets/" + entries["src/main.css"])
-    files = {"index.html": page.encode(), "icon.svg": open(os.path.join(args.source, "src", "icon.svg"), "rb").read(),
-             "third-party.txt": licences(args)}
+    page = page.replace("@SCRIPT@", "assets/" + entries["src/main.tsx"]).replace(
+        "@STYLE@", "assets/" + entries["src/main.css"]
+    )
+    files = {
+        "index.html": page.encode(),
+        "icon.svg": open(os.path.join(args.source, "src", "icon.svg"), "rb").read(),
+        "third-party.txt": licences(args),
+    }
     for name in sorted(os.listdir(out)):
         if not name.endswith(".LEGAL.txt"):
             files[name] = open(os.path.join(out, name), "rb").read()
@@ -56,14 +94,25 @@ def bundle(args):
 
 def licences(args):
     """Of what is served; what only checks the pages is marked in the lock file."""
-    lock = json.load(open(os.path.join(args.source, "package-lock.json"), encoding="utf-8"))["packages"]
-    checks = tuple(os.path.relpath(path, "node_modules") + os.sep for path, package in lock.items() if package.get("dev"))
+    lock = json.load(open(os.path.join(args.source, "package-lock.json"), encoding="utf-8"))[
+        "packages"
+    ]
+    checks = tuple(
+        os.path.relpath(path, "node_modules") + os.sep
+        for path, package in lock.items()
+        if package.get("dev")
+    )
     text = []
     for folder, _, names in sorted(os.walk(os.path.join(args.modules, "node_modules"))):
         where = os.path.relpath(folder, os.path.join(args.modules, "node_modules"))
         for name in sorted(names):
-            if name.upper().startswith(("LICENSE", "LICENCE")) and not (where + os.sep).startswith(checks):
-                text.append(f"==== {where} ====\n" + open(os.path.join(folder, name), encoding="utf-8", errors="replace").read())
+            if name.upper().startswith(("LICENSE", "LICENCE")) and not (where + os.sep).startswith(
+                checks
+            ):
+                text.append(
+                    f"==== {where} ====\n"
+                    + open(os.path.join(folder, name), encoding="utf-8", errors="replace").read()
+                )
     return "\n".join(text).encode()
 
 
@@ -73,15 +122,19 @@ def quoted(text):
 
 def assemble(args, files):
     lines = ["# Made by tools/build_ui.py.", ".section .rodata"]
-    table = [".section .data.rel.ro,\"aw\"", ".balign 8", ".globl page_assets", "page_assets:"]
+    table = ['.section .data.rel.ro,"aw"', ".balign 8", ".globl page_assets", "page_assets:"]
     for i, (name, data) in enumerate(files.items()):
         packed = gzip.compress(data, 9, mtime=0)
         path = os.path.join(args.out, f"{i}.gz")
         with open(path, "wb") as f:
             f.write(packed)
         tag = hashlib.sha256(data).hexdigest()[:16]
-        lines += [f"a{i}: .incbin {quoted(path)}", f"n{i}: .asciz {quoted(name)}", f"t{i}: .asciz {quoted(TYPES[os.path.splitext(name)[1]])}",
-                  f"e{i}: .asciz {quoted(chr(34) + tag + chr(34))}"]
+        lines += [
+            f"a{i}: .incbin {quoted(path)}",
+            f"n{i}: .asciz {quoted(name)}",
+            f"t{i}: .asciz {quoted(TYPES[os.path.splitext(name)[1]])}",
+            f"e{i}: .asciz {quoted(chr(34) + tag + chr(34))}",
+        ]
         table += [f".quad n{i}, t{i}, e{i}, a{i}, {len(packed)}, {len(data)}"]
     table += [".globl page_assets_count", ".balign 8", f"page_assets_count: .quad {len(files)}"]
     with open(os.path.join(args.out, "embedded.S"), "w", encoding="utf-8") as f:

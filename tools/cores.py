@@ -2,6 +2,7 @@
 
 usage: tools/cores.py BUILD_FOLDER    what the compiler left undefined in the static libraries is what the code calls.
 Prints each call that is not allowed, then "N passed, N failed"; one check an object file."""
+
 import glob
 import os
 import re
@@ -18,10 +19,11 @@ OUTSIDE = {
 }
 WHAT = {symbol: what for what, symbols in OUTSIDE.items() for symbol in symbols.split()}
 ALLOWED = {
-    ("base", "log.c", "getenv"), ("base", "log.c", "write"),  # a line of the log leaves from where it is made,
-    ("base", "log.c", "poll"),                                # and waits for a pipe that is full
-    ("base", "stopwatch.c", "clock_gettime"),                 # measures, and decides nothing
-    ("crypto", "aead.c", "randombytes_buf"),                  # nonces come from nobody else
+    ("base", "log.c", "getenv"),
+    ("base", "log.c", "write"),  # a line of the log leaves from where it is made,
+    ("base", "log.c", "poll"),  # and waits for a pipe that is full
+    ("base", "stopwatch.c", "clock_gettime"),  # measures, and decides nothing
+    ("crypto", "aead.c", "randombytes_buf"),  # nonces come from nobody else
 }
 
 
@@ -35,14 +37,20 @@ def main():
         if folder in EDGES:
             continue
         source, bad = None, []
-        for line in subprocess.run(["nm", "-u", library], capture_output=True, text=True, check=True).stdout.splitlines() + [".o:"]:
+        for line in subprocess.run(
+            ["nm", "-u", library], capture_output=True, text=True, check=True
+        ).stdout.splitlines() + [".o:"]:
             if line.endswith(".o:"):
                 if source:
                     passed, failed = passed + (not bad), failed + bool(bad)
                 source, bad = line[:-3], []
                 continue
             symbol = line.split()[-1].split("@")[0] if line.strip() else ""
-            if symbol in WHAT and not source.endswith("_io.c") and (folder, source, symbol) not in ALLOWED:
+            if (
+                symbol in WHAT
+                and not source.endswith("_io.c")
+                and (folder, source, symbol) not in ALLOWED
+            ):
                 bad.append(symbol)
                 print(f"src/{folder}/…/{source}: calls {WHAT[symbol]}: {symbol}()")
     print(f"{passed} passed, {failed} failed")

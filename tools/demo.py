@@ -274,8 +274,9 @@ class SubstituteExporterHandler(QuietHandler):
 def make_exporter(port, directory):
     # ./dev unpacks the programs that the tests need into build/peers.
     path = os.pathsep.join([*os.get_exec_path(), str(ROOT / "build" / "peers" / "bin")])
-    program = (shutil.which("prometheus-node-exporter", path=path)
-               or shutil.which("node_exporter", path=path))
+    program = shutil.which("prometheus-node-exporter", path=path) or shutil.which(
+        "node_exporter", path=path
+    )
     if program:
         command = [program, f"--web.listen-address={HOST}:{port}"]
     else:
@@ -289,8 +290,10 @@ def write_example_config(path, replacements):
     text = (CONFIG_DIR / "tocsin.yml").read_text()
     for address in replacements:
         if address not in text:
-            raise DemoError(f"config/tocsin.yml does not mention {address}; to run a modified "
-                            "file, pass it with --config.file")
+            raise DemoError(
+                f"config/tocsin.yml does not mention {address}; to run a modified "
+                "file, pass it with --config.file"
+            )
     pattern = "|".join(re.escape(address) for address in replacements)
     path.write_text(re.sub(pattern, lambda match: replacements[match[0]], text))
     shutil.copy(CONFIG_DIR / "rules.yml", path.parent)
@@ -298,8 +301,9 @@ def write_example_config(path, replacements):
 
 def expect_notifications(cluster, webhook, expected):
     """Waits for the last of the expected notifications, and then for a possible duplicate."""
-    cluster.wait_until(f"the {expected[-1][0]} notification",
-                       lambda: len(webhook.received) >= len(expected))
+    cluster.wait_until(
+        f"the {expected[-1][0]} notification", lambda: len(webhook.received) >= len(expected)
+    )
     time.sleep(PEER_TIMEOUT_SECONDS + 1)
     if webhook.received != expected:
         raise DemoError(f"expected the notifications {expected}, but received {webhook.received}")
@@ -311,8 +315,9 @@ def demonstrate_failover(cluster, webhook, exporter, target):
     log("Three replicas are running config/tocsin.yml and have formed a cluster.")
 
     query = f'up{{instance="{target}"}} == 1'
-    cluster.wait_until("the first scrape",
-                       lambda: all(r.has_result(query) for r in cluster.replicas))
+    cluster.wait_until(
+        "the first scrape", lambda: all(r.has_result(query) for r in cluster.replicas)
+    )
     log(f"Every replica scrapes the node exporter at {target}.")
 
     # The first replica by name is the one that normally sends the notifications.
@@ -342,11 +347,16 @@ def run_example(cluster, ports, config_path):
     if "\nnode_" in http_get(NODE_EXPORTER_PORT, "/metrics")[1]:
         node_targets.append(f"{HOST}:{NODE_EXPORTER_PORT}")
 
-    write_example_config(config_path, {
-        "localhost:9090": ", ".join(f"{HOST}:{replica.web_port}" for replica in cluster.replicas),
-        "localhost:9100": ", ".join(node_targets),
-        "127.0.0.1:5001": f"{HOST}:{webhook.server_port}",
-    })
+    write_example_config(
+        config_path,
+        {
+            "localhost:9090": ", ".join(
+                f"{HOST}:{replica.web_port}" for replica in cluster.replicas
+            ),
+            "localhost:9100": ", ".join(node_targets),
+            "127.0.0.1:5001": f"{HOST}:{webhook.server_port}",
+        },
+    )
     demonstrate_failover(cluster, webhook, exporter, target)
     if not sys.stdout.isatty():
         return
@@ -354,12 +364,15 @@ def run_example(cluster, ports, config_path):
     cluster.start()
     log(f"Restarted {cluster.replicas[0].name}.")
     cluster.print_replicas()
-    print(f"""Notifications appear below. To repeat the experiment, run this in another terminal:
+    print(
+        f"""Notifications appear below. To repeat the experiment, run this in another terminal:
 
   kill -9 {cluster.replicas[0].process.pid}  # kill {cluster.replicas[0].name}
   kill {exporter.process.pid}  # stop the node exporter; NodeDown fires
   {shlex.join(exporter.command)}  # NodeDown resolves
-""", flush=True)
+""",
+        flush=True,
+    )
     cluster.run_until_interrupted()
 
 
@@ -370,8 +383,9 @@ def run_user_config(cluster, ports):
 
     # The server accepts some mistakes that the check reports, so a failed check is not fatal.
     first = cluster.replicas[0]
-    check = subprocess.run([*first.command, "--config.check"], env=first.env,
-                           stdout=subprocess.DEVNULL, check=False)
+    check = subprocess.run(
+        [*first.command, "--config.check"], env=first.env, stdout=subprocess.DEVNULL, check=False
+    )
     if check.returncode != 0:
         log("The configuration check failed. Trying to start the replicas anyway.")
 
@@ -384,8 +398,12 @@ def run_user_config(cluster, ports):
 def run(arguments, directory):
     ports = Ports()
     example_config = directory / "tocsin.yml"
-    cluster = Cluster(Path(arguments.bin).resolve() / "tocsin",
-                      arguments.config_files or [example_config], directory, ports)
+    cluster = Cluster(
+        Path(arguments.bin).resolve() / "tocsin",
+        arguments.config_files or [example_config],
+        directory,
+        ports,
+    )
     try:
         if arguments.config_files:
             run_user_config(cluster, ports)
@@ -396,12 +414,22 @@ def run(arguments, directory):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="./dev run", description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--bin", default="build/release", metavar="DIR",
-                        help="the directory that contains the tocsin program")
-    parser.add_argument("--config.file", dest="config_files", action="append", metavar="FILE",
-                        help="run this configuration file; may be repeated")
+    parser = argparse.ArgumentParser(
+        prog="./dev run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--bin",
+        default="build/release",
+        metavar="DIR",
+        help="the directory that contains the tocsin program",
+    )
+    parser.add_argument(
+        "--config.file",
+        dest="config_files",
+        action="append",
+        metavar="FILE",
+        help="run this configuration file; may be repeated",
+    )
     parser.add_argument("--substitute-exporter", type=int, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """usage: sbom.py ROOT PACKAGE...: what a release or an image is made of, as CycloneDX, for scanners of known vulnerabilities: these packages
 of the Debian at ROOT, and those of npm that are in the pages. It has no date and no serial number, so that it can be made again."""
+
 import json
 import pathlib
 import re
@@ -12,25 +13,55 @@ SOURCE = pathlib.Path(__file__).resolve().parent.parent
 
 
 def of_debian(root, names):
-    rows = subprocess.check_output(["dpkg-query", f"--admindir={root}/var/lib/dpkg", "-W", "-f",
-                                    "${Package} ${Version} ${Architecture} ${source:Package}\n", *names], text=True)
+    rows = subprocess.check_output(
+        [
+            "dpkg-query",
+            f"--admindir={root}/var/lib/dpkg",
+            "-W",
+            "-f",
+            "${Package} ${Version} ${Architecture} ${source:Package}\n",
+            *names,
+        ],
+        text=True,
+    )
     for name, version, architecture, source in map(str.split, rows.splitlines()):
-        yield name, version, f"pkg:deb/debian/{quote(name)}@{quote(version)}?arch={architecture}&distro=debian-12&upstream={quote(source)}"
+        yield (
+            name,
+            version,
+            f"pkg:deb/debian/{quote(name)}@{quote(version)}?arch={architecture}&distro=debian-12&upstream={quote(source)}",
+        )
 
 
 def of_npm():
-    for path, package in json.loads((SOURCE / "ui/package-lock.json").read_bytes())["packages"].items():
+    for path, package in json.loads((SOURCE / "ui/package-lock.json").read_bytes())[
+        "packages"
+    ].items():
         if path and not package.get("dev"):
             name = path.rpartition("node_modules/")[2]
             yield name, package["version"], f"pkg:npm/{quote(name)}@{quote(package['version'])}"
 
 
 def main(root, *names):
-    own = re.search(r"project\(tocsin VERSION (\S+)", (SOURCE / "CMakeLists.txt").read_text("utf-8"))[1]
-    print(json.dumps({"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
-                      "metadata": {"component": {"type": "application", "name": "tocsin", "version": own}},
-                      "components": [{"type": "library", "name": name, "version": version, "purl": purl}
-                                     for name, version, purl in sorted({*of_debian(root, names), *of_npm()})]}, indent=1))
+    own = re.search(
+        r"project\(tocsin VERSION (\S+)", (SOURCE / "CMakeLists.txt").read_text("utf-8")
+    )[1]
+    print(
+        json.dumps(
+            {
+                "bomFormat": "CycloneDX",
+                "specVersion": "1.5",
+                "version": 1,
+                "metadata": {
+                    "component": {"type": "application", "name": "tocsin", "version": own}
+                },
+                "components": [
+                    {"type": "library", "name": name, "version": version, "purl": purl}
+                    for name, version, purl in sorted({*of_debian(root, names), *of_npm()})
+                ],
+            },
+            indent=1,
+        )
+    )
 
 
 if __name__ == "__main__":

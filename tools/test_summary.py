@@ -9,6 +9,7 @@ every other program. Seeds, recorded cases and linted files are reported on a li
 A cmocka or pytest program that reports no test has failed. If CI is set, a skipped test also
 fails, unless the reason is a missing optional program. The exit status is 1 if anything failed.
 """
+
 import collections
 import glob
 import os
@@ -29,7 +30,9 @@ def case_results(directory, program, skip_reasons):
         # cmocka does not escape names, so its reports are not always well-formed XML.
         with open(path, encoding="utf-8", errors="replace") as file:
             text = re.sub(r'(?<=<testcase name=").*(?=" time=")', escape, file.read())
-        for case in ElementTree.fromstring(re.sub(r"[\0-\x08\x0b-\x1f]", "?", text)).iter("testcase"):
+        for case in ElementTree.fromstring(re.sub(r"[\0-\x08\x0b-\x1f]", "?", text)).iter(
+            "testcase"
+        ):
             name = f"{program}: {case.get('name')}"
             problems = case.findall("failure") + case.findall("error")
             skipped = case.find("skipped")
@@ -54,12 +57,16 @@ def program_results(directory, test):
     results = list(case_results(directory, program, skip_reasons)) if has_cases else []
 
     if test.get("status") == "fail" and not any(r.status == "failed" for r in results):
-        results.append(Result(program, "failed", "The program crashed, timed out or exited with an error."))
+        results.append(
+            Result(program, "failed", "The program crashed, timed out or exited with an error.")
+        )
     elif not results and has_cases:
         results.append(Result(program, "failed", "The program reported no test."))
     elif not results and test.get("status") != "run":
         reason = next(skip_reasons, None)
-        results.append(Result(program, "skipped" if reason else "failed", reason or "The program did not run."))
+        results.append(
+            Result(program, "skipped" if reason else "failed", reason or "The program did not run.")
+        )
     elif not results:
         results.append(Result(program, "passed", ""))
     return results
@@ -73,22 +80,31 @@ def main(directories):
                 found = program_results(directory, test)
                 kind = ITEMS_OF_SUITE.get(test.get("name").split("_")[0])
                 if kind and found[0].status == "passed":
-                    counts = re.findall(r"^(\d+) passed, 0 failed", test.findtext("system-out") or "", re.M)
+                    counts = re.findall(
+                        r"^(\d+) passed, 0 failed", test.findtext("system-out") or "", re.M
+                    )
                     if not counts or counts[-1] == "0":
                         found = [Result(test.get("name"), "failed", "The program checked nothing.")]
                     items[kind] += int(counts[-1]) if counts else 0
                 results += found
 
     if os.environ.get("CI"):
-        results = [Result(r.name, "failed", f"CI does not accept this skip: {r.detail}")
-                   if r.status == "skipped" and EXPECTED_SKIP not in r.detail else r for r in results]
+        results = [
+            Result(r.name, "failed", f"CI does not accept this skip: {r.detail}")
+            if r.status == "skipped" and EXPECTED_SKIP not in r.detail
+            else r
+            for r in results
+        ]
     for status in ("skipped", "failed"):
         for result in results:
             if result.status == status:
                 print(f"{status.upper()} {result.name}: {result.detail.strip()[:2000]}")
 
     if items:
-        print("Not counted as tests: " + ", ".join(f"{count:,} {kind}" for kind, count in items.items()))
+        print(
+            "Not counted as tests: "
+            + ", ".join(f"{count:,} {kind}" for kind, count in items.items())
+        )
     totals = collections.Counter(result.status for result in results)
     skipped = f", {totals['skipped']} skipped" if totals["skipped"] else ""
     print(f"{totals['passed']} passed, {totals['failed']} failed{skipped}")

@@ -51,7 +51,8 @@ struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec
     a->annotations_at = u32_from_size((size_t)(annotations - a->values));
     const char *end = put_values(annotations, spec->annotations);
     ASSERT(end == a->values + bytes);
-    ASSERT(a->family->labels_count == spec->labels.n && a->family->annotations_count == spec->annotations.n); /* A3 */
+    ASSERT(a->family->labels_count == spec->labels.n &&
+           a->family->annotations_count == spec->annotations.n); /* A3 */
     a->starts_at = spec->starts_at;
     a->starts_offset_s = spec->starts_offset_s;
     a->ends_offset_s = spec->ends_offset_s;
@@ -94,7 +95,8 @@ struct alert_walk alert_walk_annotations(const struct alert *a)
 {
     const struct alert_family *f = a->family;
     const struct str *names = f->names + f->labels_count;
-    return (struct alert_walk){ names, names + f->annotations_count, a->values + a->annotations_at };
+    return (struct alert_walk){ names, names + f->annotations_count,
+                                a->values + a->annotations_at };
 }
 
 bool alert_walk_next(struct alert_walk *w, struct label *l)
@@ -205,7 +207,8 @@ static bool is_resolved(const struct alert_spec *s, struct wire_time now)
     return !wire_time_is_zero(s->ends_at) && wire_time_cmp(s->ends_at, now) <= 0;
 }
 
-struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct alert_spec *fresh, struct wire_time now)
+struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct alert_spec *fresh,
+                                   struct wire_time now)
 {
     ASSERT(wire_time_cmp(fresh->updated_at, stored->updated_at) >= 0);
     struct alert_spec merged = *fresh;
@@ -222,6 +225,7 @@ struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct
         merged.ends_at = stored->ends_at;
         merged.ends_offset_s = stored->ends_offset_s;
     }
-    ASSERT(wire_time_cmp(merged.ends_at, fresh->ends_at) >= 0); /* no alert ends before its sender says */
+    ASSERT(wire_time_cmp(merged.ends_at, fresh->ends_at) >=
+           0); /* no alert ends before its sender says */
     return merged;
 }

@@ -29,7 +29,8 @@ struct alert_family {
 struct alert {
     atomic_uint refs;
     uint32_t annotations_at; /* in values */
-    int32_t starts_offset_s, ends_offset_s; /* the zone the sender wrote them in: webhooks show it */
+    int32_t starts_offset_s,
+        ends_offset_s; /* the zone the sender wrote them in: webhooks show it */
     struct alert_family *family;
     fingerprint fp;
     uint64_t nflog_hash;
@@ -44,8 +45,10 @@ struct alert_spec {
     struct wire_time starts_at, ends_at, updated_at;
     int32_t starts_offset_s, ends_offset_s;
     bool timeout; /* ends_at was derived from resolve_timeout, no sender gave it */
-    bool pending; /* its source's rule does not fire (yet): that keeps an alert going or ends it, but starts none */
-    bool withdrawn; /* its source has no say any more, and does not say that it has ended. With `pending` */
+    bool
+        pending; /* its source's rule does not fire (yet): that keeps an alert going or ends it, but starts none */
+    bool
+        withdrawn; /* its source has no say any more, and does not say that it has ended. With `pending` */
     uint64_t source; /* who says it (store.h, voices); 0: nobody in particular */
 };
 struct alert_families; /* family_int.h: the store has them */
@@ -77,6 +80,7 @@ uint64_t alert_source_of_url(struct str generator_url);
 
 /* What a sender says now merged into what is stored: the times of the result; all else is fresh's, which must
  * not be older. Of `stored` only the times are looked at. */
-struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct alert_spec *fresh, struct wire_time now);
+struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct alert_spec *fresh,
+                                   struct wire_time now);
 
 #endif

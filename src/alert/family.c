@@ -44,7 +44,8 @@ static struct str put_text(char **to, struct str s)
 static struct alert_family *family_new(const struct alert_spec *spec, uint64_t hash)
 {
     size_t names = spec->labels.n + spec->annotations.n;
-    size_t bytes = names_bytes(spec->labels) + names_bytes(spec->annotations) + spec->generator_url.n;
+    size_t bytes =
+        names_bytes(spec->labels) + names_bytes(spec->annotations) + spec->generator_url.n;
     struct alert_family *f = mem_alloc(sizeof *f + names * sizeof(struct str) + bytes);
     char *text = (char *)(f->names + names);
     f->labels_count = u32_from_size(spec->labels.n);

@@ -79,7 +79,8 @@ bool fp_index_next(const struct fp_index *x, fingerprint fp, size_t *at, uint32_
         return false;
     uint32_t tag = tag_of(fp);
     size_t mask = s->capacity - 1;
-    for (size_t i = *at == FP_INDEX_START ? tag & mask : (*at + 1) & mask; s->places[i].slot; i = (i + 1) & mask) {
+    for (size_t i = *at == FP_INDEX_START ? tag & mask : (*at + 1) & mask; s->places[i].slot;
+         i = (i + 1) & mask) {
         if (s->places[i].tag != tag)
             continue;
         *at = i;

@@ -59,7 +59,8 @@ static void grow(struct label_index_shard *shard)
 
 /* ---- Lists ---- */
 
-static struct label_index_list *list_of(const struct label_index *x, const struct label_index_place *p)
+static struct label_index_list *list_of(const struct label_index *x,
+                                        const struct label_index_place *p)
 {
     return p->slot & LABEL_INDEX_LIST ? &x->lists[p->slot & ~LABEL_INDEX_LIST] : NULL;
 }
@@ -125,7 +126,8 @@ void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_
         add_one(x, hash_label(l.name, l.value), slot);
 }
 
-static void place_free(struct label_index *x, struct label_index_shard *shard, struct label_index_place *p)
+static void place_free(struct label_index *x, struct label_index_shard *shard,
+                       struct label_index_place *p)
 {
     ASSERT(p->hash && shard->count > 0);
     struct label_index_list *l = list_of(x, p);
@@ -150,8 +152,8 @@ static int compare_u32(const void *a, const void *b)
 }
 
 /* Keeps each number that still belongs, once. */
-static void sweep(struct label_index_list *l, uint32_t hash, bool (*has)(void *arg, uint32_t slot, uint32_t hash),
-                  void *arg)
+static void sweep(struct label_index_list *l, uint32_t hash,
+                  bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
     uint32_t *v = l->slots, kept = 0;
     qsort(v, l->count, sizeof *v, compare_u32);
@@ -195,7 +197,8 @@ void alert_label_index_remove(struct label_index *x, const struct alert *a, uint
         remove_one(x, hash_label(l.name, l.value), slot, has, arg);
 }
 
-size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value, const uint32_t **slots)
+size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value,
+                              const uint32_t **slots)
 {
     *slots = NULL;
     uint32_t hash = hash_label(name, value);

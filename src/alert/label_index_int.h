@@ -26,7 +26,7 @@ struct label_index_shard {
 struct label_index_list {
     uint32_t *slots; /* NULL: a free list, `count` is the number of the next one + 1 */
     uint32_t count, capacity;
-    uint32_t gone;   /* of the numbers in it, how many were removed since the last sweep */
+    uint32_t gone; /* of the numbers in it, how many were removed since the last sweep */
 };
 /* Sharded by hash, so that growing never moves more than a small part: no alert that arrives waits for the whole. */
 #define LABEL_INDEX_SHARDS 64
@@ -42,7 +42,8 @@ void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_
 /* `has` says whether a slot is still listed and has a label of this hash (alert_label_index_has()). */
 void alert_label_index_remove(struct label_index *x, const struct alert *a, uint32_t slot,
                               bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg);
-size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value, const uint32_t **slots);
+size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value,
+                              const uint32_t **slots);
 bool alert_label_index_has(const struct alert *a, uint32_t hash);
 
 #endif

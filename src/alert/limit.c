@@ -41,7 +41,8 @@ static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st)
     size_t at = 0;
     for (size_t i = 0; i < b->n; i++) {
         const struct alert_slot *s = alert_store_get(st, b->v[i]);
-        struct wire_time end = s && s->listed ? s->ends_at : WIRE_TIME_ZERO; /* no longer there: its place is free */
+        struct wire_time end =
+            s && s->listed ? s->ends_at : WIRE_TIME_ZERO; /* no longer there: its place is free */
         if (i == 0 || wire_time_cmp(end, b->first_end) < 0) {
             b->first_end = end;
             at = i;
@@ -50,8 +51,8 @@ static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st)
     return at;
 }
 
-bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp, struct wire_time ends_at,
-                       const struct alert_store *st)
+bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp,
+                       struct wire_time ends_at, const struct alert_store *st)
 {
     if (l->max == 0)
         return true;

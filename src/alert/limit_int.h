@@ -17,8 +17,8 @@ struct limit {
 
 void alert_limit_deinit(struct limit *l);
 /* May a new alert under this name be stored? Counts it if so. The store tells when a counted one ends. */
-bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp, struct wire_time ends_at,
-                       const struct alert_store *st);
+bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp,
+                       struct wire_time ends_at, const struct alert_store *st);
 /* A counted alert now ends then. */
 void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time ends_at);
 void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp);

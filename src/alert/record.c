@@ -26,7 +26,8 @@
 static const uint64_t FLAG = 1;
 static const int64_t SECONDS_MIN = -62167219200; /* 0000-01-01 */
 static const int64_t SECONDS_MAX = 253402300799; /* 9999-12-31T23:59:59 */
-static const int64_t UPDATED_MAX = 253370764800; /* 9999-01-01: there must be later times for who changes it */
+static const int64_t UPDATED_MAX =
+    253370764800; /* 9999-01-01: there must be later times for who changes it */
 static const char MAGIC[] = "tocsin-alerts\n";
 enum { MAGIC_BYTES = sizeof MAGIC - 1, VERSION = 1, CRC_BYTES = 4, VOICE_BYTES = 24 };
 
@@ -76,7 +77,8 @@ void alert_record_begin_times(struct buf *out)
 
 static bool time_to_ns(struct wire_time t, int64_t *ns)
 {
-    return !__builtin_mul_overflow(t.s, INT64_C(1000000000), ns) && !__builtin_add_overflow(*ns, (int64_t)t.ns, ns);
+    return !__builtin_mul_overflow(t.s, INT64_C(1000000000), ns) &&
+           !__builtin_add_overflow(*ns, (int64_t)t.ns, ns);
 }
 
 bool alert_record_append_times(struct buf *out, const struct alert_slot *s)
@@ -136,7 +138,8 @@ void alert_record_write_voices(struct buf *out, const struct alert_voice *v, siz
 static bool take_time(struct str *rest, struct wire_time *t)
 {
     uint64_t ns;
-    if (!varint_take(rest, &t->s) || !uvarint_take(rest, &ns) || ns > 999999999 || t->s < SECONDS_MIN || t->s > SECONDS_MAX)
+    if (!varint_take(rest, &t->s) || !uvarint_take(rest, &ns) || ns > 999999999 ||
+        t->s < SECONDS_MIN || t->s > SECONDS_MAX)
         return false;
     t->ns = (int32_t)ns;
     return true;
@@ -150,7 +153,8 @@ static bool take_text(struct str *rest, struct str *s)
 static bool take_offset(struct str *rest, struct wire_time t, int32_t *offset_s)
 {
     int64_t v;
-    if (!varint_take(rest, &v) || v < -86400 || v > 86400 || t.s + v < SECONDS_MIN || t.s + v > SECONDS_MAX)
+    if (!varint_take(rest, &v) || v < -86400 || v > 86400 || t.s + v < SECONDS_MIN ||
+        t.s + v > SECONDS_MAX)
         return false;
     *offset_s = (int32_t)v;
     return true;
@@ -176,8 +180,10 @@ static bool take_whole(struct arena *a, struct str *rest, struct alert_spec *s)
 {
     uint64_t flags;
     bool ok = uvarint_take(rest, &flags) && flags <= FLAG && take_time(rest, &s->starts_at) &&
-              take_time(rest, &s->ends_at) && take_time(rest, &s->updated_at) && take_offset(rest, s->starts_at, &s->starts_offset_s) &&
-              take_offset(rest, s->ends_at, &s->ends_offset_s) && take_pairs(a, rest, false, &s->labels) &&
+              take_time(rest, &s->ends_at) && take_time(rest, &s->updated_at) &&
+              take_offset(rest, s->starts_at, &s->starts_offset_s) &&
+              take_offset(rest, s->ends_at, &s->ends_offset_s) &&
+              take_pairs(a, rest, false, &s->labels) &&
               take_pairs(a, rest, true, &s->annotations) && take_text(rest, &s->generator_url);
     if (!ok || s->labels.n == 0 || wire_time_is_zero(s->ends_at) || s->updated_at.s >= UPDATED_MAX)
         return false;
@@ -188,7 +194,8 @@ static bool take_whole(struct arena *a, struct str *rest, struct alert_spec *s)
 static bool take_timer(struct str *rest, struct alert_timer *t)
 {
     uint64_t flags;
-    if (!uvarint_take(rest, &flags) || flags > FLAG || !take_text(rest, &t->route_id) || rest->n < 8)
+    if (!uvarint_take(rest, &flags) || flags > FLAG || !take_text(rest, &t->route_id) ||
+        rest->n < 8)
         return false;
     t->flushed = flags & FLAG;
     t->labels = get_le64(rest->p);
@@ -254,7 +261,8 @@ struct alert_voice alert_voice_at(const struct alert_record *r, size_t i)
 {
     ASSERT(i < alert_voices_count(r));
     const char *p = r->voices.p + i * VOICE_BYTES;
-    const wall_ms ends = (wall_ms)get_le64(p + 16), latest = (SECONDS_MAX - 86400) * 1000; /* R2: it may become the alert's end */
+    const wall_ms ends = (wall_ms)get_le64(p + 16),
+                  latest = (SECONDS_MAX - 86400) * 1000; /* R2: it may become the alert's end */
     return (struct alert_voice){ get_le64(p), get_le64(p + 8), ends < latest ? ends : latest };
 }
 
@@ -267,7 +275,8 @@ static struct wire_time time_of_ns(int64_t ns)
 {
     int64_t s = ns / 1000000000;
     int32_t rest = (int32_t)(ns % 1000000000);
-    return rest < 0 ? (struct wire_time){ s - 1, rest + 1000000000 } : (struct wire_time){ s, rest };
+    return rest < 0 ? (struct wire_time){ s - 1, rest + 1000000000 }
+                    : (struct wire_time){ s, rest };
 }
 
 struct alert_times alert_times_at(const struct alert_record *r, size_t i)
@@ -303,7 +312,8 @@ bool alert_snapshot_open(struct str file, struct str *records, struct err *err)
     if (file.n < MAGIC_BYTES + 1 + CRC_BYTES || memcmp(file.p, MAGIC, MAGIC_BYTES) != 0)
         return err_set(err, ERR_CORRUPT, "no snapshot of alerts");
     if (file.p[MAGIC_BYTES] != VERSION)
-        return err_set(err, ERR_CORRUPT, "snapshot of alerts: unknown version %d", (int)file.p[MAGIC_BYTES]);
+        return err_set(err, ERR_CORRUPT, "snapshot of alerts: unknown version %d",
+                       (int)file.p[MAGIC_BYTES]);
     size_t body = file.n - CRC_BYTES;
     if (crc32c(0, file.p, body) != get_le32(file.p + body))
         return err_set(err, ERR_CORRUPT, "snapshot of alerts: checksum mismatch");

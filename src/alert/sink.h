@@ -15,7 +15,8 @@ struct alert_sink {
     void (*send)(void *arg, const struct alert_spec *alerts, size_t n);
     bool takes_pending; /* else it is given none that are (alert_spec.pending) */
 };
-static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts, size_t n)
+static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts,
+                                   size_t n)
 {
     s->send(s->arg, alerts, n);
 }

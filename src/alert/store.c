@@ -28,7 +28,9 @@
 #include <stdlib.h>
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
-enum { BACKLOG_MS = 2000 }; /* around the end of a pause, in which what waited in the sockets is read */
+enum {
+    BACKLOG_MS = 2000
+}; /* around the end of a pause, in which what waited in the sockets is read */
 
 /* An alert whose end was moved forward. Until the end that it had, older records of it are still about that say it fires: with a
  * peer that was away, or with who recorded the wire. This outlasts the alert's collection, so that they do not bring it back. */
@@ -44,11 +46,11 @@ struct end_hook {
 struct alert_store {
     struct alert_slot **chunks;
     size_t chunks_count, chunks_capacity;
-    uint32_t used;   /* slots ever taken: numbers below it may be alive */
-    uint32_t *free;  /* numbers that are free again */
+    uint32_t used;  /* slots ever taken: numbers below it may be alive */
+    uint32_t *free; /* numbers that are free again */
     size_t free_count, free_capacity;
     struct fp_index by_fp;
-    size_t count;    /* listed */
+    size_t count; /* listed */
     size_t held_count;
     struct wire_time alive; /* of the process before, as alert_store_restored() was told */
     wall_ms restored_at;    /* the first time */
@@ -66,13 +68,18 @@ struct alert_store {
 };
 
 const struct metric_desc alert_metrics[] = {
-    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Value of --alerts.per-alertname-limit; 0 means unlimited."),
-    METRIC(COUNTER, struct alert_stats, limited, "alertmanager_alerts_limited_total", "Alerts discarded because their alertname had reached --alerts.per-alertname-limit."),
+    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit",
+           "Value of --alerts.per-alertname-limit; 0 means unlimited."),
+    METRIC(COUNTER, struct alert_stats, limited, "alertmanager_alerts_limited_total",
+           "Alerts discarded because their alertname had reached --alerts.per-alertname-limit."),
 };
 const size_t alert_metrics_count = ARRAY_LEN(alert_metrics);
 const struct metric_desc alert_metrics_named[] = {
-    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Value of --alerts.per-alertname-limit; 0 means unlimited."),
-    METRIC_VEC(COUNTER, struct alert_stats, limited_named, "alertmanager_alerts_limited_total", "Alerts discarded because their alertname had reached --alerts.per-alertname-limit.", "alertname"),
+    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit",
+           "Value of --alerts.per-alertname-limit; 0 means unlimited."),
+    METRIC_VEC(COUNTER, struct alert_stats, limited_named, "alertmanager_alerts_limited_total",
+               "Alerts discarded because their alertname had reached --alerts.per-alertname-limit.",
+               "alertname"),
 };
 const size_t alert_metrics_named_count = ARRAY_LEN(alert_metrics_named);
 
@@ -202,7 +209,8 @@ static void slot_set_times(struct alert_slot *s, const struct alert_spec *spec)
     s->timeout = spec->timeout;
 }
 
-static void slot_set_value(struct alert_store *st, struct alert_slot *s, const struct alert_spec *spec)
+static void slot_set_value(struct alert_store *st, struct alert_slot *s,
+                           const struct alert_spec *spec)
 {
     const struct alert *before = s->value;
     s->value = alert_new(&st->families, spec);
@@ -216,14 +224,16 @@ static void slot_set_value(struct alert_store *st, struct alert_slot *s, const s
 struct alert_store *alert_store_new(const struct alert_store_options *options)
 {
     struct alert_store *st = MEM_NEW(struct alert_store);
-    st->limit.max = options->per_alertname_limit > 0 ? size_from_i64(options->per_alertname_limit) : 0;
+    st->limit.max =
+        options->per_alertname_limit > 0 ? size_from_i64(options->per_alertname_limit) : 0;
     st->names_in_metrics = options->names_in_metrics;
     metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
     gauge_set(&st->stats.limit, (double)st->limit.max);
     return st;
 }
 
-static void note_cut(struct alert_store *st, const struct alert_slot *s, struct wire_time ends_at, struct wire_time updated_at)
+static void note_cut(struct alert_store *st, const struct alert_slot *s, struct wire_time ends_at,
+                     struct wire_time updated_at)
 {
     if (LIKELY(wire_time_cmp(ends_at, s->ends_at) >= 0))
         return;
@@ -238,7 +248,8 @@ static void note_cut(struct alert_store *st, const struct alert_slot *s, struct 
         c->until = s->ends_at;
 }
 
-static bool was_cut(const struct alert_store *st, struct wire_time now, fingerprint fp, struct wire_time updated_at)
+static bool was_cut(const struct alert_store *st, struct wire_time now, fingerprint fp,
+                    struct wire_time updated_at)
 {
     const struct cut *c = map64_get(&st->cuts, fp);
     return c && wire_time_cmp(now, c->until) < 0 && wire_time_cmp(updated_at, c->at) < 0;
@@ -266,7 +277,7 @@ void alert_store_free(struct alert_store *st)
     for (uint32_t i = 0; i < st->used; i++)
         if (slot_at(st, i)->listed)
             slot_unlist(st, slot_at(st, i));
-    ASSERT(st->free_count == st->used); /* a reference was not given back */
+    ASSERT(st->free_count == st->used);            /* a reference was not given back */
     ASSERT(st->count == 0 && st->held_count == 0); /* S1, S3 */
     for (size_t i = 0; i < st->chunks_count; i++)
         mem_free(st->chunks[i]);
@@ -293,8 +304,8 @@ uint64_t alert_store_stamp(struct alert_store *st)
     return ++st->stamp;
 }
 
-void alert_store_on_end(struct alert_store *st, enum alert_memo which, void (*end)(void *arg, struct alert_slot *s),
-                        void *arg)
+void alert_store_on_end(struct alert_store *st, enum alert_memo which,
+                        void (*end)(void *arg, struct alert_slot *s), void *arg)
 {
     ASSERT(which < ALERT_MEMOS);
     st->hooks[which] = (struct end_hook){ end, arg };
@@ -302,10 +313,12 @@ void alert_store_on_end(struct alert_store *st, enum alert_memo which, void (*en
 
 /* ---- Changes ---- */
 
-static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, fingerprint fp)
+static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
+                  fingerprint fp)
 {
     struct str alertname = labels_get(spec->labels, STR("alertname"));
-    bool room = st->used - st->free_count < ALERT_SLOTS_MAX && alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st);
+    bool room = st->used - st->free_count < ALERT_SLOTS_MAX &&
+                alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st);
     if (!room)
         counter_add(&st->stats.limited, 1);
     if (!room && st->names_in_metrics)
@@ -314,8 +327,9 @@ static bool admit(struct alert_store *st, struct wire_time now, const struct ale
 }
 
 /* An alert that is not listed: a new slot, or one that is still referenced and comes back. */
-static enum alert_change put_new(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                 fingerprint fp, struct alert_slot *s, struct alert_slot **out)
+static enum alert_change put_new(struct alert_store *st, struct wire_time now,
+                                 const struct alert_spec *spec, fingerprint fp,
+                                 struct alert_slot *s, struct alert_slot **out)
 {
     if (!admit(st, now, spec, fp)) {
         *out = NULL;
@@ -350,13 +364,15 @@ static bool same_value(const struct alert_slot *s, const struct alert_spec *spec
     const struct alert *v = s->value;
     return s->timeout == spec->timeout && wire_time_cmp(v->starts_at, spec->starts_at) == 0 &&
            v->starts_offset_s == spec->starts_offset_s && v->ends_offset_s == spec->ends_offset_s &&
-           str_eq(v->family->generator_url, spec->generator_url) && same_annotations(v, spec->annotations);
+           str_eq(v->family->generator_url, spec->generator_url) &&
+           same_annotations(v, spec->annotations);
 }
 
 /* What follows when the times or the value of a listed slot were replaced; `change`, or more if it came to be resolved or
  * firing by that. */
-static enum alert_change slot_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s,
-                                      bool was_resolved, enum alert_change change)
+static enum alert_change slot_changed(struct alert_store *st, struct wire_time now,
+                                      struct alert_slot *s, bool was_resolved,
+                                      enum alert_change change)
 {
     ASSERT(s->listed); /* S2 */
     slot_set_held(st, s, false);
@@ -367,8 +383,8 @@ static enum alert_change slot_changed(struct alert_store *st, struct wire_time n
 }
 
 /* The listed slot becomes what spec says. */
-static enum alert_change put_known(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                   struct alert_slot *s)
+static enum alert_change put_known(struct alert_store *st, struct wire_time now,
+                                   const struct alert_spec *spec, struct alert_slot *s)
 {
     bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
     note_cut(st, s, spec->ends_at, spec->updated_at);
@@ -409,7 +425,8 @@ static void add_voice_news(struct alert_store *st, struct alert_voice voice)
 }
 
 /* What the source of a listed slot's alert says is noted, for peers too. Nobody in particular speaks for all. */
-static void hear(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
+static void hear(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
+                 struct alert_slot *s)
 {
     ASSERT(s->listed); /* S2: the others have no voices */
     wall_ms now_ms = wire_time_to_ms(now);
@@ -419,13 +436,15 @@ static void hear(struct alert_store *st, struct wire_time now, const struct aler
         s->voices = resolved ? NULL : s->voices;
         return;
     }
-    const struct voice_said said = { spec->source, resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true };
+    const struct voice_said said = { spec->source,
+                                     resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true };
     if (voices_hear(&s->voices, now_ms, &said))
         add_voice_news(st, (struct alert_voice){ s->fp, said.source, said.ends_at });
 }
 
 /* The source says that the alert has ended, and another that it fires: it goes on as long as that one says. */
-static enum alert_change outvoiced(struct alert_store *st, struct wire_time now, struct alert_slot *s, wall_ms until)
+static enum alert_change outvoiced(struct alert_store *st, struct wire_time now,
+                                   struct alert_slot *s, wall_ms until)
 {
     ASSERT(until > wire_time_to_ms(now));
     s->ends_at = wire_time_from_ms(until);
@@ -438,8 +457,8 @@ struct alert_voice_news *alert_store_voice_news(struct alert_store *st)
     return &st->voice_news;
 }
 
-bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source, enum alert_repeat which, uint32_t *cursor,
-                              size_t max)
+bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source,
+                              enum alert_repeat which, uint32_t *cursor, size_t max)
 {
     const struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
@@ -457,10 +476,12 @@ void alert_store_doubt_voices(struct alert_store *st, struct wire_time now)
 }
 
 /* An end that was heard before the alert began is of an earlier time; so may be one from before a pause, or from its backlog. */
-static bool has_lost_its_voices(const struct alert_store *st, const struct alert_slot *s, struct wire_time now)
+static bool has_lost_its_voices(const struct alert_store *st, const struct alert_slot *s,
+                                struct wire_time now)
 {
     wall_ms began = wire_time_to_ms(s->value->starts_at), listens = st->doubted_at + BACKLOG_MS;
-    return voices_are_over(s->voices, wire_time_to_ms(now), began > listens ? began : listens) && alert_slot_state(s, now) == ALERT_FIRING;
+    return voices_are_over(s->voices, wire_time_to_ms(now), began > listens ? began : listens) &&
+           alert_slot_state(s, now) == ALERT_FIRING;
 }
 
 bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice)
@@ -469,11 +490,13 @@ bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct
     wall_ms now_ms = wire_time_to_ms(now);
     if (!s || !s->listed || voice->source == 0)
         return false;
-    (void)voices_hear(&s->voices, now_ms, &(struct voice_said){ voice->source, voice->ends_at, false });
+    (void)voices_hear(&s->voices, now_ms,
+                      &(struct voice_said){ voice->source, voice->ends_at, false });
     return voice->ends_at <= now_ms && has_lost_its_voices(st, s, now);
 }
 
-struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor)
+struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now,
+                                       uint64_t source, uint32_t *cursor)
 {
     struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
@@ -498,15 +521,19 @@ static bool before_waking(const struct alert_store *st, struct wire_time since, 
 
 /* An end that waited for a stopped process may be none: "fires until then" reads the same once it is then. It was said by that time,
  * so whatever a peer heard later counts more. */
-static bool is_old_end(const struct alert_store *st, struct wire_time now, const struct alert_spec *spec)
+static bool is_old_end(const struct alert_store *st, struct wire_time now,
+                       const struct alert_spec *spec)
 {
-    return spec_resolved(spec, now) && in_backlog(st, now) && wire_time_to_ms(spec->ends_at) < st->doubted_at;
+    return spec_resolved(spec, now) && in_backlog(st, now) &&
+           wire_time_to_ms(spec->ends_at) < st->doubted_at;
 }
 
 /* The backlog is read in any order. The latest start is kept, to know an end that comes after it for that of an earlier time. */
-static void keep_later_start(const struct alert_store *st, struct alert_spec *merged, const struct alert_spec *said)
+static void keep_later_start(const struct alert_store *st, struct alert_spec *merged,
+                             const struct alert_spec *said)
 {
-    if (!before_waking(st, merged->starts_at, said->starts_at) || wire_time_cmp(said->starts_at, merged->ends_at) > 0)
+    if (!before_waking(st, merged->starts_at, said->starts_at) ||
+        wire_time_cmp(said->starts_at, merged->ends_at) > 0)
         return;
     merged->starts_at = said->starts_at;
     merged->starts_offset_s = said->starts_offset_s;
@@ -514,14 +541,17 @@ static void keep_later_start(const struct alert_store *st, struct alert_spec *me
 
 /* A Prometheus has a queue for each replica, and one may lag: the end is of a time before the alert fired anew. Among peers that
  * replica would end it for all. */
-static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now, const struct alert_spec *spec, uint64_t source)
+static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now,
+                              const struct alert_spec *spec, uint64_t source)
 {
-    return wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 && spec_resolved(spec, now) && !slot_resolved(s, now) && source &&
+    return wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 && spec_resolved(spec, now) &&
+           !slot_resolved(s, now) && source &&
            source == alert_source_of_url(s->value->family->generator_url);
 }
 
 /* What is pending speaks of an alert that fires; of one that is held, others may have told the end. */
-static bool pending_counts(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
+static bool pending_counts(struct alert_store *st, struct wire_time now,
+                           const struct alert_spec *spec, struct alert_slot *s)
 {
     if (!s || !s->listed || slot_resolved(s, now))
         return false;
@@ -530,8 +560,8 @@ static bool pending_counts(struct alert_store *st, struct wire_time now, const s
     return !spec->withdrawn;
 }
 
-enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                  struct alert_slot **slot)
+enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
+                                  const struct alert_spec *spec, struct alert_slot **slot)
 {
     ASSERT(!wire_time_is_zero(spec->ends_at));
     fingerprint fp = labels_fingerprint(spec->labels);
@@ -542,7 +572,9 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
         return ALERT_OLDER;
     if (UNLIKELY(is_old_end(st, now, spec))) {
         *slot = s;
-        if (s && s->listed && (before_waking(st, spec->ends_at, s->updated_at) || before_waking(st, spec->ends_at, s->value->starts_at)))
+        if (s && s->listed &&
+            (before_waking(st, spec->ends_at, s->updated_at) ||
+             before_waking(st, spec->ends_at, s->value->starts_at)))
             return ALERT_OLDER;
         dated = *spec;
         dated.updated_at = spec->ends_at;
@@ -554,8 +586,10 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
             hear(st, now, spec, *slot);
         return change;
     }
-    if (UNLIKELY(st->limit.max) && alert_slot_state(s, now) == ALERT_RESOLVED && !spec_resolved(spec, now)) {
-        alert_limit_forget(&st->limit, slot_name(s), fp); /* it may have lost its place: it asks for one like a new alert */
+    if (UNLIKELY(st->limit.max) && alert_slot_state(s, now) == ALERT_RESOLVED &&
+        !spec_resolved(spec, now)) {
+        alert_limit_forget(&st->limit, slot_name(s),
+                           fp); /* it may have lost its place: it asks for one like a new alert */
         if (!admit(st, now, spec, fp)) {
             *slot = NULL;
             return ALERT_REFUSED;
@@ -565,11 +599,13 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
     if (UNLIKELY(ends_earlier_time(s, now, spec, spec->source)))
         return ALERT_OLDER;
     hear(st, now, spec, s);
-    wall_ms until = spec_resolved(spec, now) ? voices_until(s->voices, wire_time_to_ms(now), VOICES_ALL) : 0;
+    wall_ms until =
+        spec_resolved(spec, now) ? voices_until(s->voices, wire_time_to_ms(now), VOICES_ALL) : 0;
     if (until && alert_slot_state(s, now) != ALERT_RESOLVED)
         return outvoiced(st, now, s, until);
     struct alert_spec stored = stored_times(s), fresh = *spec;
-    if (wire_time_cmp(fresh.updated_at, stored.updated_at) <= 0) /* a peer's clock is ahead: what we say last is newest */
+    if (wire_time_cmp(fresh.updated_at, stored.updated_at) <=
+        0) /* a peer's clock is ahead: what we say last is newest */
         fresh.updated_at = wire_time_add_ns(stored.updated_at, 1);
     struct alert_spec merged = alert_spec_merge(&stored, &fresh, now);
     if (UNLIKELY(in_backlog(st, now))) {
@@ -580,7 +616,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
 }
 
 /* Does (ends, updated) beat what the slot has? */
-static bool is_newer(const struct alert_slot *s, struct wire_time ends_at, struct wire_time updated_at)
+static bool is_newer(const struct alert_slot *s, struct wire_time ends_at,
+                     struct wire_time updated_at)
 {
     int order = wire_time_cmp(updated_at, s->updated_at);
     return order > 0 || (order == 0 && wire_time_cmp(ends_at, s->ends_at) > 0);
@@ -588,7 +625,8 @@ static bool is_newer(const struct alert_slot *s, struct wire_time ends_at, struc
 
 /* A peer says that the alert has ended, and somebody tells this node that it fires: the peer has not heard of that yet. All other
  * voices have ended, then: it would have heard them. */
-static bool contradicts(const struct alert_store *st, struct alert_slot *s, struct wire_time now, struct wire_time ends_at)
+static bool contradicts(const struct alert_store *st, struct alert_slot *s, struct wire_time now,
+                        struct wire_time ends_at)
 {
     wall_ms now_ms = wire_time_to_ms(now);
     if (wire_time_cmp(ends_at, now) > 0)
@@ -599,23 +637,26 @@ static bool contradicts(const struct alert_store *st, struct alert_slot *s, stru
     return false;
 }
 
-enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                    struct alert_slot **slot)
+enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
+                                    const struct alert_spec *spec, struct alert_slot **slot)
 {
     fingerprint fp = labels_fingerprint(spec->labels);
     struct alert_slot *s = alert_store_get(st, fp);
     *slot = NULL;
     if (!s || !s->listed)
-        return was_cut(st, now, fp, spec->updated_at) ? ALERT_OLDER : put_new(st, now, spec, fp, s, slot);
+        return was_cut(st, now, fp, spec->updated_at) ? ALERT_OLDER
+                                                      : put_new(st, now, spec, fp, s, slot);
     *slot = s;
-    if (!is_newer(s, spec->ends_at, spec->updated_at) || ends_earlier_time(s, now, spec, alert_source_of_url(spec->generator_url)) ||
+    if (!is_newer(s, spec->ends_at, spec->updated_at) ||
+        ends_earlier_time(s, now, spec, alert_source_of_url(spec->generator_url)) ||
         contradicts(st, s, now, spec->ends_at))
         return ALERT_OLDER;
     return put_known(st, now, spec, s);
 }
 
-enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now, fingerprint fp,
-                                          struct wire_time ends_at, struct wire_time updated_at, struct alert_slot **slot)
+enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now,
+                                          fingerprint fp, struct wire_time ends_at,
+                                          struct wire_time updated_at, struct alert_slot **slot)
 {
     struct alert_slot *s = alert_store_get(st, fp);
     *slot = NULL;
@@ -636,7 +677,8 @@ static bool gap_used_it_up(const struct alert_slot *s, struct wire_time alive, s
 {
     struct wire_time since = wire_time_cmp(s->updated_at, alive) > 0 ? s->updated_at : alive;
     int64_t gap_ms = wire_time_to_ms(now) - wire_time_to_ms(since);
-    return wire_time_cmp(s->ends_at, alive) > 0 && slot_resolved(s, wire_time_add_ms(now, gap_ms < ALERT_LONG_GAP_MS ? 0 : gap_ms));
+    return wire_time_cmp(s->ends_at, alive) > 0 &&
+           slot_resolved(s, wire_time_add_ms(now, gap_ms < ALERT_LONG_GAP_MS ? 0 : gap_ms));
 }
 
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
@@ -683,12 +725,14 @@ size_t alert_store_release_held(struct alert_store *st)
     return released;
 }
 
-bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now, uint32_t *cursor, size_t slots_max)
+bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
+                    uint32_t *cursor, size_t slots_max)
 {
     alert_families_sweep(&st->families, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (!s->listed || s->held || !slot_resolved(s, now) || (which == ALERT_GC_UNUSED && s->refs > 0))
+        if (!s->listed || s->held || !slot_resolved(s, now) ||
+            (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
         slot_unlist(st, s);
         st->version++;
@@ -764,7 +808,8 @@ uint32_t alert_store_slots(const struct alert_store *st)
     return st->used;
 }
 
-size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value, const uint32_t **indexes)
+size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value,
+                              const uint32_t **indexes)
 {
     return alert_label_index_find(&st->labels, name, value, indexes);
 }

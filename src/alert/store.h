@@ -32,11 +32,11 @@ struct alert_slot {
     struct alert_voices *voices; /* who says that it fires; NULL: nobody in particular */
     struct wire_time ends_at, updated_at;
     fingerprint fp;
-    uint32_t index;       /* dense number of the slot, reused after its end */
-    uint32_t refs;        /* of groups and the inhibitor */
-    bool timeout;         /* ends_at was derived from resolve_timeout */
-    bool listed;          /* false: collected, only referenced */
-    bool held;            /* its end does not count, since nobody was listening; see alert_store_restored() */
+    uint32_t index; /* dense number of the slot, reused after its end */
+    uint32_t refs;  /* of groups and the inhibitor */
+    bool timeout;   /* ends_at was derived from resolve_timeout */
+    bool listed;    /* false: collected, only referenced */
+    bool held; /* its end does not count, since nobody was listening; see alert_store_restored() */
     enum alert_mark mark; /* what the last flush found, for metrics */
     void *memo[ALERT_MEMOS];
 };
@@ -65,27 +65,28 @@ struct alert_stats *alert_store_stats(struct alert_store *st);
 /* A number never given before: what a folder's memo words are stamped with, to tell its generations apart. */
 uint64_t alert_store_stamp(struct alert_store *st);
 /* Called when a slot ends, with what the word holds if that is not NULL. */
-void alert_store_on_end(struct alert_store *st, enum alert_memo which, void (*end)(void *arg, struct alert_slot *s),
-                        void *arg);
+void alert_store_on_end(struct alert_store *st, enum alert_memo which,
+                        void (*end)(void *arg, struct alert_slot *s), void *arg);
 
 /* ---- What happens to alerts ---- */
 
 enum alert_change {
-    ALERT_RESENT,   /* known; only its times moved */
-    ALERT_CHANGED,  /* known; the value was replaced, or it is firing or resolved other than before */
-    ALERT_NEW,      /* not listed before */
-    ALERT_OLDER,    /* a copy that is not newer than ours, or pending: the alert is as it was */
-    ALERT_REFUSED,  /* the limit: nothing was done; log "error on set alert" */
-    ALERT_UNKNOWN,  /* times of an alert that we do not have */
+    ALERT_RESENT,  /* known; only its times moved */
+    ALERT_CHANGED, /* known; the value was replaced, or it is firing or resolved other than before */
+    ALERT_NEW,     /* not listed before */
+    ALERT_OLDER,   /* a copy that is not newer than ours, or pending: the alert is as it was */
+    ALERT_REFUSED, /* the limit: nothing was done; log "error on set alert" */
+    ALERT_UNKNOWN, /* times of an alert that we do not have */
 };
 /* From a sender: merged with what is stored (alert_spec_merge()). spec->updated_at is the time of receipt, ends_at is set. */
-enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                  struct alert_slot **slot);
+enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
+                                  const struct alert_spec *spec, struct alert_slot **slot);
 /* From a peer, the journal or a snapshot: the later updated_at wins whole, then the later ends_at. */
-enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                                    struct alert_slot **slot);
-enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now, fingerprint fp,
-                                          struct wire_time ends_at, struct wire_time updated_at, struct alert_slot **slot);
+enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
+                                    const struct alert_spec *spec, struct alert_slot **slot);
+enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now,
+                                          fingerprint fp, struct wire_time ends_at,
+                                          struct wire_time updated_at, struct alert_slot **slot);
 
 /* Restoring is over. Alerts whose end lies after `alive` (the last sign of life of the process before: what the files
  * say) and not after `now`, and that no sender resolved, are held: shown as firing, they start no notification, and
@@ -93,18 +94,22 @@ enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_ti
  * the same goes, from their end on, for those that have less time left than the gap took. Returns how many, with these. */
 #define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
-bool alert_store_is_from_before(const struct alert_store *st, const struct alert_slot *s); /* no sender was heard since the start */
+bool alert_store_is_from_before(
+    const struct alert_store *st,
+    const struct alert_slot *s); /* no sender was heard since the start */
 /* The sign of life to be written to files (ALERT_RECORD_SAVED): `now`, but as long as alerts are held the one of the
  * process before, so that they are held again if this process ends, too. */
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now);
 /* The grace is over (resolve_timeout after the node was ready): what is still held is resolved from now on. */
 size_t alert_store_release_held(struct alert_store *st);
-void alert_store_release(struct alert_store *st, struct alert_slot *s); /* one of them: who was listening saw it end */
+void alert_store_release(struct alert_store *st,
+                         struct alert_slot *s); /* one of them: who was listening saw it end */
 
 /* Takes resolved alerts (ends_at <= now) off the list, looking at no more than slots_max slots from *cursor on (0 at
  * first). True while there is more to look at. UNUSED: only those that nobody refers to, and what was told does not age. */
 enum alert_gc { ALERT_GC_ALL, ALERT_GC_UNUSED };
-bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now, uint32_t *cursor, size_t slots_max);
+bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
+                    uint32_t *cursor, size_t slots_max);
 
 /* ---- Voices ----
  *
@@ -129,14 +134,16 @@ struct alert_voice_news *alert_store_voice_news(struct alert_store *st);
  * was lost. ALL: also what it says to fire, for a peer that is new or took this node for dead. Walks from *cursor (0 at first) until there
  * are `max` news; true: there may be more. */
 enum alert_repeat { ALERT_REPEAT_ENDS, ALERT_REPEAT_ALL };
-bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source, enum alert_repeat which, uint32_t *cursor,
-                              size_t max);
+bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source,
+                              enum alert_repeat which, uint32_t *cursor, size_t max);
 /* From a peer. True: that was the last one that kept the alert from ending: it has ended now, and the caller merges that. */
-bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice);
+bool alert_store_hear(struct alert_store *st, struct wire_time now,
+                      const struct alert_voice *voice);
 /* This process did not run for a while: what its sources said before is no reason to doubt a peer that says that it is over. */
 void alert_store_doubt_voices(struct alert_store *st, struct wire_time now);
 /* The source is dead. Walks the alerts from *cursor (0 at first) to the next that has ended by that; NULL: there are no more. */
-struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor);
+struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now,
+                                       uint64_t source, uint32_t *cursor);
 
 /* ---- What was told ---- */
 
@@ -155,16 +162,20 @@ void alert_slot_release(struct alert_store *st, struct alert_slot *s);
 
 /* ---- Queries ---- */
 
-struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp); /* listed or referenced; or NULL */
-size_t alert_store_count(const struct alert_store *st);      /* listed ones */
+struct alert_slot *alert_store_get(const struct alert_store *st,
+                                   fingerprint fp);     /* listed or referenced; or NULL */
+size_t alert_store_count(const struct alert_store *st); /* listed ones */
 size_t alert_store_held_count(const struct alert_store *st);
-uint64_t alert_store_version(const struct alert_store *st);  /* moves with every change, re-sends included */
+uint64_t alert_store_version(
+    const struct alert_store *st); /* moves with every change, re-sends included */
 /* Walks the listed slots in order of index; NULL at the end. Slots may be added or taken off in between. */
 struct alert_slot *alert_store_next(const struct alert_store *st, uint32_t *cursor);
 /* At least all listed slots that have this label, and perhaps some that have not (the index keeps hashes): the caller
  * verifies. Valid until the next change of the store. */
-size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value, const uint32_t **indexes);
-struct alert_slot *alert_store_at(const struct alert_store *st, uint32_t index); /* NULL if it is not listed */
+size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value,
+                              const uint32_t **indexes);
+struct alert_slot *alert_store_at(const struct alert_store *st,
+                                  uint32_t index);        /* NULL if it is not listed */
 uint32_t alert_store_slots(const struct alert_store *st); /* every slot's index is below this */
 
 #endif

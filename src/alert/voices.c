@@ -45,7 +45,8 @@ bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said 
     v->ends_at = said->ends_at;
     v->here = said->here;
     /* A voice that lasts is told again when a third of what peers know of is over. Not half: a rule may speak only then, and next at the end. */
-    bool news = said->here && (spoke != speaks || (speaks && (v->told - now) * 3 < (said->ends_at - now) * 2));
+    bool news = said->here &&
+                (spoke != speaks || (speaks && (v->told - now) * 3 < (said->ends_at - now) * 2));
     if (news || !said->here)
         v->told = said->ends_at;
     return news;
@@ -108,7 +109,8 @@ bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_si
         const struct voice *v = &vs->v[i];
         if (v->ends_at > now)
             return false;
-        ended_here = ended_here || (v->here && v->heard_at > here_since && v->ends_at <= v->heard_at);
+        ended_here =
+            ended_here || (v->here && v->heard_at > here_since && v->ends_at <= v->heard_at);
     }
     return ended_here;
 }

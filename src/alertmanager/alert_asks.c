@@ -38,8 +38,14 @@ void alert_thread_answer_unavailable(struct api_ask *q)
 static void ask_keeper(struct alert_thread *t, struct api_ask *q, enum keeper_what what)
 {
     struct keeper_ask *ask = ARENA_NEW(q->arena, struct keeper_ask);
-    *ask = (struct keeper_ask){ .what = what, .user = q, .specs = q->specs, .specs_count = q->specs_count,
-                                .silence = &q->silence_spec, .id = q->id, .id_out = q->id_out, .err = &q->err };
+    *ask = (struct keeper_ask){ .what = what,
+                                .user = q,
+                                .specs = q->specs,
+                                .specs_count = q->specs_count,
+                                .silence = &q->silence_spec,
+                                .id = q->id,
+                                .id_out = q->id_out,
+                                .err = &q->err };
     keeper_ask(t->keeper, alert_thread_now(t), ask);
     alert_thread_perform(t);
 }
@@ -99,13 +105,16 @@ static void look_up_way(struct alert_thread *t, struct keeper_now now, struct ap
 {
     struct nflog *log = keeper_nflog(t->keeper);
     struct arena a;
-    mono_ms next = dispatch_next_flush(keeper_dispatch(t->keeper), way->route, labels_fingerprint(way->group));
-    way->next_flush = mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
+    mono_ms next =
+        dispatch_next_flush(keeper_dispatch(t->keeper), way->route, labels_fingerprint(way->group));
+    way->next_flush =
+        mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < way->logged_count; i++, arena_reset(&a)) {
         struct api_logged *l = &way->logged[i];
         struct nflog_entry e;
-        if (!nflog_timestamp(log, l->key, &e.timestamp) || !nflog_query(log, &a, l->key, &e)) /* a query in vain counts as an error */
+        if (!nflog_timestamp(log, l->key, &e.timestamp) ||
+            !nflog_query(log, &a, l->key, &e)) /* a query in vain counts as an error */
             continue;
         l->at = wire_time_to_ms(e.timestamp);
         for (size_t k = 0; k < e.firing_count; k++)

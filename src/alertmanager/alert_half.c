@@ -25,7 +25,7 @@ struct alert_half {
     struct alert_half_stats stats;
     struct alert_thread *alerts;
     struct send_thread *send;
-    struct mesh_thread *mesh; /* NULL: no cluster */
+    struct mesh_thread *mesh;        /* NULL: no cluster */
     struct event_recorder *recorder; /* NULL: the feature is off */
     bool joined;
     struct generation *generation, *next; /* in force; being applied by the alert thread */
@@ -33,15 +33,21 @@ struct alert_half {
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct alert_half_stats, build_info, "alertmanager_build_info",
-           "Always 1. The labels give the Alertmanager release that tocsin is compatible with and tocsin's own revision.",
-           "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_ALERTMANAGER),
+    METRIC(
+        GAUGE, struct alert_half_stats, build_info, "alertmanager_build_info",
+        "Always 1. The labels give the Alertmanager release that tocsin is compatible with and "
+        "tocsin's own revision.",
+        "branch=HEAD,goarch=" VERSION_ARCH
+        ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_ALERTMANAGER),
     METRIC(GAUGE, struct alert_half_stats, reload_ok, "alertmanager_config_last_reload_successful",
-           "1 if the latest attempt to load the configuration succeeded, 0 if the previous configuration is still in use."),
-    METRIC(GAUGE, struct alert_half_stats, reload_time, "alertmanager_config_last_reload_success_timestamp_seconds",
+           "1 if the latest attempt to load the configuration succeeded, 0 if the previous "
+           "configuration is still in use."),
+    METRIC(GAUGE, struct alert_half_stats, reload_time,
+           "alertmanager_config_last_reload_success_timestamp_seconds",
            "Unix time at which the active configuration was loaded."),
     METRIC(GAUGE, struct alert_half_stats, config_hash, "alertmanager_config_hash",
-           "Checksum of the active configuration file. Replicas with identical files report the same value."),
+           "Checksum of the active configuration file. Replicas with identical files report the "
+           "same value."),
 };
 /* With clustering the mesh has this one. */
 static const struct metric_desc alone_metrics[] = {
@@ -54,7 +60,8 @@ static const struct metric_desc alone_metrics[] = {
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct alert_half *h = arg;
-    const struct generation_options options = { .external_url = h->process->external_url, .hostname = h->process->hostname,
+    const struct generation_options options = { .external_url = h->process->external_url,
+                                                .hostname = h->process->hostname,
                                                 .fs = h->process->fs };
     *prepared = generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
     return *prepared != NULL;
@@ -111,7 +118,8 @@ static void register_metrics(struct alert_half *h)
 {
     metric_registry_add(h->process->registry, metrics, ARRAY_LEN(metrics), &h->stats, NULL, NULL);
     if (h->process->options->cluster_listen_address.n == 0)
-        metric_registry_add(h->process->registry, alone_metrics, ARRAY_LEN(alone_metrics), &h->stats, NULL, NULL);
+        metric_registry_add(h->process->registry, alone_metrics, ARRAY_LEN(alone_metrics),
+                            &h->stats, NULL, NULL);
     gauge_set(&h->stats.build_info, 1);
 }
 
@@ -121,19 +129,23 @@ static bool start(struct alert_half *h, struct err *err)
     if (p->options->cluster_listen_address.n && !(h->mesh = mesh_thread_start(p, &h->o, err)))
         return err_wrap(err, "unable to initialize gossip mesh");
     h->send = send_thread_start(p, &h->alerts, err);
-    if (!h->send || (feature_on(&p->features, FEATURE_EVENT_RECORDER) && !(h->recorder = event_recorder_start(p, err))))
+    if (!h->send || (feature_on(&p->features, FEATURE_EVENT_RECORDER) &&
+                     !(h->recorder = event_recorder_start(p, err))))
         return false;
     h->alerts = alert_thread_start(p, h->send, h->mesh, h->recorder, err);
     return h->alerts != NULL;
 }
 
-bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct alert_half **out, struct err *err)
+bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh,
+                      struct alert_half **out, struct err *err)
 {
     struct alert_half *h = *out = MEM_NEW(struct alert_half);
     h->process = p;
     h->o = *mesh;
     register_metrics(h);
-    reload_add(p->reload, &(struct reload_participant){ .arg = h, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
+    reload_add(p->reload,
+               &(struct reload_participant){
+                   .arg = h, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
     return start(h, err);
 }
 
@@ -211,11 +223,13 @@ struct labels alert_half_route_labels(void *arg, struct arena *arena, const stru
         return (struct labels){ 0 };
     struct generation *gen = generation_of(v->receivers);
     struct notification *n = notification_new();
-    struct notification_alert *alerts = arena_alloc_array(&n->arena, g->alerts_count, sizeof *alerts);
+    struct notification_alert *alerts =
+        arena_alloc_array(&n->arena, g->alerts_count, sizeof *alerts);
     for (size_t i = 0; i < g->alerts_count; i++) {
         const struct dispatch_alert_row *row = &v->alerts[g->alerts[i]];
-        alerts[i] = (struct notification_alert){ alert_retain(row->alert), row->ends_at,
-                                                 !row->held && wire_time_cmp(row->ends_at, v->now) <= 0 };
+        alerts[i] =
+            (struct notification_alert){ alert_retain(row->alert), row->ends_at,
+                                         !row->held && wire_time_cmp(row->ends_at, v->now) <= 0 };
     }
     n->receiver = g->route->receiver;
     n->group_key = g->key;

@@ -11,8 +11,10 @@
 struct alert_half;
 /* Restores the stores, binds the mesh and starts the threads. Nothing is notified and nobody joined before the first
  * configuration is committed. *out is to be stopped and freed after a failure, too: its metrics may be read until then. */
-MUST_CHECK bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct alert_half **out, struct err *err);
-void alert_half_tell(void *alert_half, struct str key, struct str bytes); /* to the mesh, if there is one; any thread */
+MUST_CHECK bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh,
+                                 struct alert_half **out, struct err *err);
+void alert_half_tell(void *alert_half, struct str key,
+                     struct str bytes); /* to the mesh, if there is one; any thread */
 void alert_half_ask(void *alert_half, struct api_ask *q); /* any thread */
 /* Would a silence be accepted now? If not, `why` gets the reason. Any thread. */
 bool alert_half_is_ready(struct alert_half *h, struct buf *why);
@@ -23,8 +25,9 @@ struct labels alert_half_route_labels(void *arg, struct arena *a, const struct d
                                       const struct dispatch_group_row *g);
 
 /* The end, in this order; NULL is fine in each. */
-void alert_half_quiesce(struct alert_half *h, int64_t drain_ms); /* no more flushes; attempts in flight may end */
-void alert_half_stop(struct alert_half *h);                      /* leaves the cluster, writes the snapshots */
-void alert_half_free(struct alert_half *h);                      /* once no request is held any more */
+void alert_half_quiesce(struct alert_half *h,
+                        int64_t drain_ms);  /* no more flushes; attempts in flight may end */
+void alert_half_stop(struct alert_half *h); /* leaves the cluster, writes the snapshots */
+void alert_half_free(struct alert_half *h); /* once no request is held any more */
 
 #endif

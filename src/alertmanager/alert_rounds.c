@@ -31,8 +31,13 @@ static void count_silences(struct alert_thread *t, struct api_node *n)
 
 static struct api_node self(struct alert_thread *t, const struct api_cluster *cluster)
 {
-    struct api_node n = { .name = cluster->name, .self = true, .tocsin = true, .version = STR(TOCSIN_VERSION), .config = t->config_hash,
-                          .alerts_count = alert_store_count(keeper_alerts(t->keeper)), .trouble = keeper_trouble(t->keeper) };
+    struct api_node n = { .name = cluster->name,
+                          .self = true,
+                          .tocsin = true,
+                          .version = STR(TOCSIN_VERSION),
+                          .config = t->config_hash,
+                          .alerts_count = alert_store_count(keeper_alerts(t->keeper)),
+                          .trouble = keeper_trouble(t->keeper) };
     count_silences(t, &n);
     for (size_t i = 0; i < cluster->peers_count; i++)
         if (str_eq(cluster->peers[i].name, n.name))
@@ -52,7 +57,8 @@ static void send_card(struct alert_thread *t, bool leaving)
     const struct api_node n = self(t, &cluster);
     if (cluster.peers_count > 1) {
         wall_ms now = wire_time_to_ms(clock_machine());
-        bool agreed = t->clock_compared && mono_before(loop_now(t->loop), t->clock_holds) && llabs(clock_agreed_ms() - now) < CLOCK_DIFFERS_MS;
+        bool agreed = t->clock_compared && mono_before(loop_now(t->loop), t->clock_holds) &&
+                      llabs(clock_agreed_ms() - now) < CLOCK_DIFFERS_MS;
         node_card_write(&card, &n, now, agreed, leaving);
         mesh_thread_broadcast(t->mesh, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
     }
@@ -75,7 +81,8 @@ void alert_rounds_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
     wall_ms at_zero;
-    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS, &at_zero) ||
+    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS,
+                         &at_zero) ||
         (!t->clock_compared && node_cards_agreed_clock(t->cards, now, &at_zero))) {
         t->clock_compared = true;
         t->clock_holds = mono_add(now, CLOCK_HOLDS_MS);
@@ -87,7 +94,8 @@ void alert_rounds_clock(struct alert_thread *t)
     off_ms = llabs(off_ms) < CLOCK_DIFFERS_MS ? 0 : off_ms;
     gauge_set(&keeper_stats(t->keeper)->clock_off_seconds, (double)off_ms / 1000);
     if (off_ms && !t->clock_off_ms)
-        log_warn("This machine's clock differs from that of most replicas; alerts and silences go by theirs. Run NTP on all",
+        log_warn("This machine's clock differs from that of most replicas; alerts and silences go "
+                 "by theirs. Run NTP on all",
                  LOG_F64("seconds", -(double)off_ms / 1000));
     else if (!off_ms && t->clock_off_ms)
         log_info("This machine's clock agrees with that of most replicas again");
@@ -99,8 +107,10 @@ void alert_rounds_clock(struct alert_thread *t)
 /* A silence that begins or ends by itself changes the card: it is told then, not at the next round. */
 static void mind_next_edge(struct alert_thread *t)
 {
-    struct wire_time now = clock_agreed(), edge = silence_store_next_edge(keeper_silences(t->keeper), now);
-    if (wire_time_cmp(edge, wire_time_add_ms(now, NODE_CARD_MS)) < 0 && !timer_is_armed(&t->soon_timer.entry))
+    struct wire_time now = clock_agreed(),
+                     edge = silence_store_next_edge(keeper_silences(t->keeper), now);
+    if (wire_time_cmp(edge, wire_time_add_ms(now, NODE_CARD_MS)) < 0 &&
+        !timer_is_armed(&t->soon_timer.entry))
         loop_timer_in(t->loop, &t->soon_timer, wire_time_sub_ns(edge, now) / 1000000 + 1);
 }
 
@@ -111,7 +121,8 @@ static void round_tick(void *arg)
     send_card(t, false);
     mind_next_edge(t);
     if (atomic_exchange(t->process->wants_memory, false)) {
-        keeper_feed(t->keeper, alert_thread_now(t), &(struct dispatch_event){ .kind = DISPATCH_SHORT });
+        keeper_feed(t->keeper, alert_thread_now(t),
+                    &(struct dispatch_event){ .kind = DISPATCH_SHORT });
         alert_thread_perform(t);
     }
 }
@@ -120,7 +131,8 @@ static void repeat_voice(struct alert_thread *t, enum alert_repeat which)
 {
     if (!t->mesh)
         return;
-    keeper_repeat_voice(t->keeper, alert_thread_now(t), alert_source_of_node(mesh_thread_name(t->mesh)), which);
+    keeper_repeat_voice(t->keeper, alert_thread_now(t),
+                        alert_source_of_node(mesh_thread_name(t->mesh)), which);
     alert_thread_perform(t);
 }
 
@@ -141,7 +153,8 @@ void alert_rounds_begin(struct alert_thread *t)
     t->soon_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
     t->newcomer_timer = (struct loop_timer){ .fire = newcomer_tick, .arg = t };
     loop_timer_every(t->loop, &t->round_timer, NODE_CARD_MS);
-    if (t->mesh && t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
+    if (t->mesh &&
+        t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
         t->clock_holds = mono_add(clock_mono(), CLOCK_FIRST_MS);
         clock_agree(clock_wall_ms() - clock_mono().ms);
     }

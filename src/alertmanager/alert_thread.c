@@ -13,13 +13,23 @@
 
 #include <unistd.h>
 
-#define INBOX_MAX           65536
-#define TURN_LEAD_MS        3000 /* before a turn comes, enough for a push/pull */
-#define TURN_LEAD_MS_MIN    600
-#define CLAIMS_GAP_MS       10 /* between batches of claims */
-#define LAST_SNAPSHOT_MS    20000 /* that the end waits for the disk; Kubernetes kills after 30 s */
+#define INBOX_MAX        65536
+#define TURN_LEAD_MS     3000 /* before a turn comes, enough for a push/pull */
+#define TURN_LEAD_MS_MIN 600
+#define CLAIMS_GAP_MS    10    /* between batches of claims */
+#define LAST_SNAPSHOT_MS 20000 /* that the end waits for the disk; Kubernetes kills after 30 s */
 
-enum mail_kind { MAIL_ASK, MAIL_RESULT, MAIL_MEMBERS, MAIL_DELIVER, MAIL_HEARD, MAIL_CONFIG, MAIL_CALL, MAIL_QUIESCE, MAIL_STOP };
+enum mail_kind {
+    MAIL_ASK,
+    MAIL_RESULT,
+    MAIL_MEMBERS,
+    MAIL_DELIVER,
+    MAIL_HEARD,
+    MAIL_CONFIG,
+    MAIL_CALL,
+    MAIL_QUIESCE,
+    MAIL_STOP
+};
 struct alert_mail {
     struct mail mail;
     enum mail_kind kind;
@@ -59,34 +69,39 @@ static void log_notice(const struct notify_notice *n)
     switch (n->kind) {
     case NOTIFY_NOTICE_FLUSH_FAILED:
     case NOTIFY_NOTICE_FLUSH_CANCELLED:
-        LOG_AT(n->kind == NOTIFY_NOTICE_FLUSH_FAILED ? LOG_ERROR : LOG_DEBUG, "Notify for alerts failed",
-               LOG_STR("component", STR("dispatcher")), LOG_INT("num_alerts", n->alerts), LOG_STR("aggrGroup", n->group_key),
+        LOG_AT(n->kind == NOTIFY_NOTICE_FLUSH_FAILED ? LOG_ERROR : LOG_DEBUG,
+               "Notify for alerts failed", LOG_STR("component", STR("dispatcher")),
+               LOG_INT("num_alerts", n->alerts), LOG_STR("aggrGroup", n->group_key),
                LOG_STR("err", n->err));
         return;
     case NOTIFY_NOTICE_RETRY:
         log_warn("Notify attempt failed, will retry later", LOG_STR("component", STR("dispatcher")),
                  LOG_STR("receiver", n->receiver), LOG_STR("integration", n->integration),
-                 LOG_STR("aggrGroup", n->group_key), LOG_INT("attempts", n->attempts), LOG_STR("err", n->err));
+                 LOG_STR("aggrGroup", n->group_key), LOG_INT("attempts", n->attempts),
+                 LOG_STR("err", n->err));
         return;
     case NOTIFY_NOTICE_REFUSED:
         return;
     case NOTIFY_NOTICE_RECOVERED:
     case NOTIFY_NOTICE_SENT:
-        LOG_AT(n->kind == NOTIFY_NOTICE_SENT ? LOG_DEBUG : LOG_INFO, "Notify success", LOG_STR("component", STR("dispatcher")),
-               LOG_STR("receiver", n->receiver), LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key),
+        LOG_AT(n->kind == NOTIFY_NOTICE_SENT ? LOG_DEBUG : LOG_INFO, "Notify success",
+               LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
+               LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key),
                LOG_INT("attempts", n->attempts), LOG_F64("duration", n->seconds));
         return;
     case NOTIFY_NOTICE_FLUSHING:
-        log_debug("flushing", LOG_STR("component", STR("dispatcher")), LOG_STR("aggrGroup", n->group_key),
-                  LOG_INT("num_alerts", n->alerts));
+        log_debug("flushing", LOG_STR("component", STR("dispatcher")),
+                  LOG_STR("aggrGroup", n->group_key), LOG_INT("num_alerts", n->alerts));
         return;
     case NOTIFY_NOTICE_HANGS:
-        log_warn("Notify attempt hangs: the receiver takes much longer than usual", LOG_STR("component", STR("dispatcher")),
-                 LOG_STR("receiver", n->receiver), LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
+        log_warn("Notify attempt hangs: the receiver takes much longer than usual",
+                 LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
+                 LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
         return;
     case NOTIFY_NOTICE_ANSWERS_AGAIN:
-        log_info("Notify attempt answered: the receiver does not hang any more", LOG_STR("component", STR("dispatcher")),
-                 LOG_STR("receiver", n->receiver), LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
+        log_info("Notify attempt answered: the receiver does not hang any more",
+                 LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
+                 LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
         return;
     case NOTIFY_NOTICE_ALERT_REFUSED:
         log_error("error on set alert", LOG_STR("err", n->err));
@@ -97,20 +112,23 @@ static void log_notice(const struct notify_notice *n)
 /* For --log.silences. */
 static void log_silence(const struct silence_change *c)
 {
-    static const char *const words[] = { [SILENCE_CREATED] = "create silence", [SILENCE_UPDATED] = "update silence",
+    static const char *const words[] = { [SILENCE_CREATED] = "create silence",
+                                         [SILENCE_UPDATED] = "update silence",
                                          [SILENCE_EXPIRED_NOW] = "expire silence" };
     const struct silence *s = c->silence;
     struct buf matchers = { 0 }, starts = { 0 }, ends = { 0 };
     for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
         const struct matcher *m = &s->sets[0].v[i];
         struct str op = match_op_text(m->op);
-        buf_printf(&matchers, "%s%.*s%.*s%.*s", i ? "," : "", STR_ARG(m->name), STR_ARG(op), STR_ARG(m->value));
+        buf_printf(&matchers, "%s%.*s%.*s%.*s", i ? "," : "", STR_ARG(m->name), STR_ARG(op),
+                   STR_ARG(m->value));
     }
     rfc3339_write_nano(&starts, (struct wire_time){ s->starts_at.s, 0 }, 0);
     rfc3339_write_nano(&ends, (struct wire_time){ s->ends_at.s, 0 }, 0);
     log_info(words[c->kind], LOG_STR("component", STR("silences")), LOG_STR("Id", s->id),
-             LOG_STR("CreatedBy", s->created_by), LOG_STR("Comment", s->comment), LOG_STR("StartsAt", buf_view(&starts)),
-             LOG_STR("EndsAt", buf_view(&ends)), LOG_STR("Matchers", buf_view(&matchers)));
+             LOG_STR("CreatedBy", s->created_by), LOG_STR("Comment", s->comment),
+             LOG_STR("StartsAt", buf_view(&starts)), LOG_STR("EndsAt", buf_view(&ends)),
+             LOG_STR("Matchers", buf_view(&matchers)));
     buf_deinit(&matchers);
     buf_deinit(&starts);
     buf_deinit(&ends);
@@ -134,7 +152,8 @@ static int64_t turn_lead_ms(const struct alert_thread *t)
 static mono_ms before_next_turn(const struct alert_thread *t)
 {
     int64_t turn_ms = t->process->options->cluster_peer_timeout_ns / 1000000;
-    return mono_add(t->logged_at, turn_ms > 2 * TURN_LEAD_MS ? turn_ms - TURN_LEAD_MS : turn_ms / 2);
+    return mono_add(t->logged_at,
+                    turn_ms > 2 * TURN_LEAD_MS ? turn_ms - TURN_LEAD_MS : turn_ms / 2);
 }
 
 static void perform_notify(struct alert_thread *t, struct notify_effect *e)
@@ -191,7 +210,8 @@ static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
             log_silence(&e->change);
         history_log_silence(t->history, clock_agreed_ms(), &e->change);
         if (t->recorder && e->change.kind != SILENCE_EXPIRED_NOW)
-            events_silence(&t->events, clock_agreed(), e->change.silence, e->change.kind == SILENCE_UPDATED);
+            events_silence(&t->events, clock_agreed(), e->change.silence,
+                           e->change.kind == SILENCE_UPDATED);
         break;
     case KEEPER_ALERT:
         history_log_alert(t->history, clock_agreed_ms(), e->alert, e->fires, e->ended);
@@ -270,7 +290,8 @@ static void turn_tick(void *arg)
 {
     struct alert_thread *t = arg;
     t->turn_told = loop_now(t->loop);
-    bool again = t->has_upstream && mono_before(t->turn_told, before_next_turn(t)); /* something was said meanwhile */
+    bool again = t->has_upstream &&
+                 mono_before(t->turn_told, before_next_turn(t)); /* something was said meanwhile */
     t->show_at = again ? before_next_turn(t) : (mono_ms){ 0 };
     mesh_thread_before_turn(t->mesh);
     turn_soon(t);
@@ -380,7 +401,8 @@ static void hear(struct alert_thread *t, struct alert_mail *m)
     if (str_starts(m->key, STR(HISTORY_MESH_KEY))) {
         history_log_hear(t->history, clock_agreed_ms(), m->key, buf_view(&m->bytes));
     } else if (str_eq(m->key, STR(NODE_CARDS_MESH_KEY))) {
-        node_cards_hear(t->cards, loop_now(t->loop), wire_time_to_ms(clock_machine()), mesh_thread_name(t->mesh), buf_view(&m->bytes));
+        node_cards_hear(t->cards, loop_now(t->loop), wire_time_to_ms(clock_machine()),
+                        mesh_thread_name(t->mesh), buf_view(&m->bytes));
         alert_rounds_clock(t);
     } else {
         if (str_eq(m->key, STR("sil")))
@@ -407,9 +429,11 @@ static void deliver(void *arg, struct mail *mail)
         t->events.position = u32_from_size(m->members.self);
         t->has_upstream = false;
         for (size_t i = 0; i < m->members.n; i++)
-            t->has_upstream = t->has_upstream || !(m->members.v[i].claims || m->members.v[i].absent);
+            t->has_upstream =
+                t->has_upstream || !(m->members.v[i].claims || m->members.v[i].absent);
         alert_rounds_newcomer(t);
-        feed(t, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &m->members, .settled = m->settled });
+        feed(t, &(struct dispatch_event){
+                    .kind = DISPATCH_PEERS, .members = &m->members, .settled = m->settled });
         break;
     case MAIL_DELIVER:
         hear(t, m);
@@ -467,7 +491,8 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
     struct alert_mail *m = mail_new(MAIL_RESULT);
     m->result = *r;
     m->result.data = NULL;
-    m->result.error = r->error.n ? arena_str(&m->arena, r->error) : STR_EMPTY; /* thousands may wait, mostly with nothing to tell */
+    m->result.error = r->error.n ? arena_str(&m->arena, r->error)
+                                 : STR_EMPTY; /* thousands may wait, mostly with nothing to tell */
     if (r->data_count) {
         struct nflog_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
         for (size_t i = 0; i < r->data_count; i++) {
@@ -510,13 +535,15 @@ static bool can_merge(const struct replica *r, struct str bytes)
     struct err err = { 0 };
     if (!r || r->check(bytes, &err))
         return true;
-    log_warn("merge broadcast", LOG_STR("component", STR("cluster")), LOG_STR("key", r->key), LOG_ERR(&err));
+    log_warn("merge broadcast", LOG_STR("component", STR("cluster")), LOG_STR("key", r->key),
+             LOG_ERR(&err));
     return false;
 }
 
 void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes)
 {
-    if (!can_merge(keeper_replica(t->keeper, key), bytes)) /* on the sender's thread: it is not this one's time */
+    if (!can_merge(keeper_replica(t->keeper, key),
+                   bytes)) /* on the sender's thread: it is not this one's time */
         return;
     struct alert_mail *m = mail_new(MAIL_DELIVER);
     m->key = arena_str(&m->arena, key);
@@ -531,7 +558,8 @@ void alert_thread_heard(struct alert_thread *t, uint64_t id)
     (void)post(t, m);
 }
 
-bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *t, void *arg), void *arg)
+bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *t, void *arg),
+                       void *arg)
 {
     struct alert_mail *m = mail_new(MAIL_CALL);
     m->run = run;
@@ -539,7 +567,8 @@ bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *
     return post(t, m);
 }
 
-void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config, void (*done)(void *arg), void *arg)
+void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
+                            void (*done)(void *arg), void *arg)
 {
     struct alert_mail *m = mail_new(MAIL_CONFIG);
     m->config = config;
@@ -572,16 +601,20 @@ static struct keeper *make_keeper(struct alert_thread *t)
     const struct features *f = &t->process->features;
     const int64_t ms = 1000000;
     struct keeper_options k = {
-        .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit, .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
-        .silences = { .retention_ms = flags->data_retention_ns / ms, .silences_max = flags->silences_max,
-                      .size_bytes_max = flags->silences_max_size_bytes, .mode = features_matcher_mode(f) },
+        .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit,
+                    .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
+        .silences = { .retention_ms = flags->data_retention_ns / ms,
+                      .silences_max = flags->silences_max,
+                      .size_bytes_max = flags->silences_max_size_bytes,
+                      .mode = features_matcher_mode(f) },
         .retention_ms = flags->data_retention_ns / ms,
         .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ms,
                       .peer_timeout_ms = t->mesh ? flags->cluster_peer_timeout_ns / ms : 0,
                       .receiver_names_in_metrics = feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(f, FEATURE_GROUP_KEY_IN_METRICS),
                       .events = t->recorder ? &t->events : NULL },
-        .maintenance_ms = flags->data_maintenance_interval_ns / ms, .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
+        .maintenance_ms = flags->data_maintenance_interval_ns / ms,
+        .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
         .clustered = t->mesh != NULL,
     };
     rng_seed(&k.dispatch.rng, t->process->seed);
@@ -596,21 +629,31 @@ static void register_metrics(struct alert_thread *t)
     struct alert_store *alerts = keeper_alerts(t->keeper);
     struct dispatch *d = keeper_dispatch(t->keeper);
     if (feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS))
-        metric_registry_add(r, alert_metrics_named, alert_metrics_named_count, alert_store_stats(alerts), NULL, NULL);
+        metric_registry_add(r, alert_metrics_named, alert_metrics_named_count,
+                            alert_store_stats(alerts), NULL, NULL);
     else
-        metric_registry_add(r, alert_metrics, alert_metrics_count, alert_store_stats(alerts), NULL, NULL);
-    metric_registry_add(r, silence_metrics, silence_metrics_count, silence_store_stats(keeper_silences(t->keeper)), NULL, NULL);
-    metric_registry_add(r, nflog_metrics, nflog_metrics_count, nflog_stats(keeper_nflog(t->keeper)), NULL, NULL);
-    metric_registry_add(r, inhibit_metrics, inhibit_metrics_count, dispatch_inhibit_stats(d), NULL, NULL);
+        metric_registry_add(r, alert_metrics, alert_metrics_count, alert_store_stats(alerts), NULL,
+                            NULL);
+    metric_registry_add(r, silence_metrics, silence_metrics_count,
+                        silence_store_stats(keeper_silences(t->keeper)), NULL, NULL);
+    metric_registry_add(r, nflog_metrics, nflog_metrics_count, nflog_stats(keeper_nflog(t->keeper)),
+                        NULL, NULL);
+    metric_registry_add(r, inhibit_metrics, inhibit_metrics_count, dispatch_inhibit_stats(d), NULL,
+                        NULL);
     if (feature_on(f, FEATURE_GROUP_KEY_IN_METRICS))
-        metric_registry_add(r, dispatch_metrics_keyed, dispatch_metrics_keyed_count, dispatch_stats(d), NULL, NULL);
+        metric_registry_add(r, dispatch_metrics_keyed, dispatch_metrics_keyed_count,
+                            dispatch_stats(d), NULL, NULL);
     else
-        metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(d), NULL, NULL);
+        metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(d), NULL,
+                            NULL);
     if (feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS))
-        metric_registry_add(r, notify_metrics_named, notify_metrics_named_count, dispatch_notify_stats(d), NULL, NULL);
+        metric_registry_add(r, notify_metrics_named, notify_metrics_named_count,
+                            dispatch_notify_stats(d), NULL, NULL);
     else
-        metric_registry_add(r, notify_metrics, notify_metrics_count, dispatch_notify_stats(d), NULL, NULL);
-    metric_registry_add(r, keeper_metrics, keeper_metrics_count, keeper_stats(t->keeper), NULL, NULL);
+        metric_registry_add(r, notify_metrics, notify_metrics_count, dispatch_notify_stats(d), NULL,
+                            NULL);
+    metric_registry_add(r, keeper_metrics, keeper_metrics_count, keeper_stats(t->keeper), NULL,
+                        NULL);
 }
 
 static void run(void *arg)
@@ -620,7 +663,8 @@ static void run(void *arg)
     if (!t->mesh) {
         const struct claim_member self = { .name = STR("self"), .claims = true };
         const struct claim_members alone = { &self, 1, 0 };
-        feed(t, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
+        feed(t, &(struct dispatch_event){
+                    .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
     }
     alert_rounds_begin(t);
     loop_run(t->loop);
@@ -642,10 +686,13 @@ static bool start(struct alert_thread *t, struct err *err)
 {
     const struct process *p = t->process;
     struct buf owner = { 0 }; /* who has the folder, for those who come second */
-    buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(), STR_ARG(p->hostname.n ? p->hostname : STR("this host")));
-    bool ok = keeper_open(t->keeper, p->fs, p->options->storage_path, buf_view(&owner), alert_thread_now(t), err) &&
+    buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(),
+               STR_ARG(p->hostname.n ? p->hostname : STR("this host")));
+    bool ok = keeper_open(t->keeper, p->fs, p->options->storage_path, buf_view(&owner),
+                          alert_thread_now(t), err) &&
               (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL &&
-              (t->history = history_log_start(t->loop, p->fs, p->options->storage_path, p->options->history_retention_ms, err)) != NULL;
+              (t->history = history_log_start(t->loop, p->fs, p->options->storage_path,
+                                              p->options->history_retention_ms, err)) != NULL;
     buf_deinit(&owner);
     if (!ok)
         return false;
@@ -653,11 +700,13 @@ static bool start(struct alert_thread *t, struct err *err)
     dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
     if (t->mesh)
         history_log_on_news(t->history, mesh_thread_send, t->mesh);
-    return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) && thread_start(&t->thread, "alert", run, t, err);
+    return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) &&
+           thread_start(&t->thread, "alert", run, t, err);
 }
 
-struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send, struct mesh_thread *mesh,
-                                        struct event_recorder *recorder, struct err *err)
+struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send,
+                                        struct mesh_thread *mesh, struct event_recorder *recorder,
+                                        struct err *err)
 {
     struct alert_thread *t = MEM_NEW(struct alert_thread);
     *t = (struct alert_thread){ .process = p, .send = send, .mesh = mesh, .recorder = recorder };

@@ -31,7 +31,8 @@ static void answered(void *arg, struct mail *m)
     d->done(d->arg, container_of(m, struct disk_mail, mail)->job);
 }
 
-struct disk_thread *disk_thread_start(struct loop *owner, void (*done)(void *arg, struct keeper_job *job), void *arg,
+struct disk_thread *disk_thread_start(struct loop *owner,
+                                      void (*done)(void *arg, struct keeper_job *job), void *arg,
                                       struct err *err)
 {
     struct disk_thread *d = MEM_NEW(struct disk_thread);

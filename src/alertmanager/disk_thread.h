@@ -17,8 +17,9 @@ struct disk_mail { /* the owner's, one for each job that may be out */
 
 struct disk_thread;
 /* Answers go to `done` on `owner`'s loop. */
-MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner, void (*done)(void *arg, struct keeper_job *job), void *arg,
-                                                 struct err *err);
+MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner,
+                                                 void (*done)(void *arg, struct keeper_job *job),
+                                                 void *arg, struct err *err);
 void disk_thread_post(struct disk_thread *d, struct disk_mail *m);
 void disk_thread_stop(struct disk_thread *d); /* after the jobs that were posted; joins */
 

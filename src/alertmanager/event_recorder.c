@@ -13,11 +13,11 @@
 
 #include <stdio.h>
 
-#define LETTERS_MAX     1024
-#define POSTS_MAX       1024 /* that wait, of one webhook */
-#define DRAIN_MS        5000
-#define BACKOFF_MAX_MS  30000
-#define POST_BYTES_MAX  (1 << 20)
+#define LETTERS_MAX    1024
+#define POSTS_MAX      1024 /* that wait, of one webhook */
+#define DRAIN_MS       5000
+#define BACKOFF_MAX_MS 30000
+#define POST_BYTES_MAX (1 << 20)
 
 struct letter {
     struct mail mail;
@@ -68,14 +68,18 @@ struct event_recorder {
 static const struct metric_desc metrics[] = {
     METRIC_VEC(COUNTER, struct recorder_stats, recorded, "alertmanager_events_recorded_total",
                "Events handed to an event recorder output, by result.", "event_type,output,result"),
-    METRIC_VEC(COUNTER, struct recorder_stats, bytes, "alertmanager_event_recorder_bytes_written_total",
-               "Bytes of encoded events that an event recorder output accepted.", "event_type,output"),
+    METRIC_VEC(
+        COUNTER, struct recorder_stats, bytes, "alertmanager_event_recorder_bytes_written_total",
+        "Bytes of encoded events that an event recorder output accepted.", "event_type,output"),
     METRIC_VEC(COUNTER, struct recorder_stats, dropped, "alertmanager_events_dropped_total",
                "Events lost because the event recorder's queue had no room.", "event_type"),
-    METRIC_VEC(COUNTER, struct recorder_stats, output_drops, "alertmanager_event_output_drops_total",
+    METRIC_VEC(COUNTER, struct recorder_stats, output_drops,
+               "alertmanager_event_output_drops_total",
                "Events lost because the buffer of one output had no room.", "output"),
-    METRIC_VEC(COUNTER, struct recorder_stats, kafka_errors, "alertmanager_event_kafka_produce_errors_total",
-               "Events that could not be delivered to Kafka, by kind of error.", "output,error_type"),
+    METRIC_VEC(COUNTER, struct recorder_stats, kafka_errors,
+               "alertmanager_event_kafka_produce_errors_total",
+               "Events that could not be delivered to Kafka, by kind of error.",
+               "output,error_type"),
     METRIC(GAUGE, struct recorder_stats, queue_length, "alertmanager_event_recorder_queue_length",
            "Events that the event recorder has yet to pass to its outputs."),
 };
@@ -145,8 +149,9 @@ static void post_done(void *arg, const struct http_result *res)
         return;
     }
     if (++p->attempts >= tries || o->r->stopping) {
-        log_error("Events were not taken by a webhook, and are dropped", LOG_STR("component", STR("eventrecorder")),
-                  LOG_STR("output", o->name), LOG_INT("events", p->events), LOG_INT("status", res->status), LOG_ERR(&res->err));
+        log_error("Events were not taken by a webhook, and are dropped",
+                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+                  LOG_INT("events", p->events), LOG_INT("status", res->status), LOG_ERR(&res->err));
         post_over(p);
         return;
     }
@@ -157,7 +162,8 @@ static void post_done(void *arg, const struct http_result *res)
 
 static void send_waiting(struct output *o)
 {
-    static const struct http_header headers[] = { { STR_INIT("Content-Type"), STR_INIT("application/json") } };
+    static const struct http_header headers[] = { { STR_INIT("Content-Type"),
+                                                    STR_INIT("application/json") } };
     const struct event_webhook_output *c = o->webhook;
     while (o->waiting && o->busy < (c->workers > 0 ? c->workers : 4)) {
         struct post *p = o->waiting;
@@ -169,9 +175,16 @@ static void send_waiting(struct output *o)
         p->next = o->under_way;
         o->under_way = p;
         p->timer = (struct loop_timer){ .fire = post_send, .arg = p };
-        p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = headers, .headers_count = 1,
-                                      .body = buf_view(&p->body), .config = c->http_config, .secret_url = true,
-                                      .timeout_ms = c->timeout_ms > 0 ? c->timeout_ms : 10000, .done = post_done, .arg = p };
+        p->call = (struct http_call){ .method = STR("POST"),
+                                      .url = c->url,
+                                      .headers = headers,
+                                      .headers_count = 1,
+                                      .body = buf_view(&p->body),
+                                      .config = c->http_config,
+                                      .secret_url = true,
+                                      .timeout_ms = c->timeout_ms > 0 ? c->timeout_ms : 10000,
+                                      .done = post_done,
+                                      .arg = p };
         post_send(p);
     }
 }
@@ -208,7 +221,8 @@ static void post_event(struct output *o, struct str json)
         o->gathering = MEM_NEW(struct post);
         o->gathering->output = o;
         if (c->batch)
-            loop_timer_in(o->r->loop, &o->flush, c->batch_flush_interval_ms > 0 ? c->batch_flush_interval_ms : 100);
+            loop_timer_in(o->r->loop, &o->flush,
+                          c->batch_flush_interval_ms > 0 ? c->batch_flush_interval_ms : 100);
     }
     struct post *p = o->gathering;
     if (c->batch)
@@ -225,7 +239,8 @@ static void kafka_failed(void *arg, struct str category, struct str why)
     struct output *o = arg;
     const struct str labels[] = { o->name, category };
     counter_add_shared(metric_vec_counter(o->r->stats.kafka_errors, labels), 1);
-    log_warn("Kafka did not take an event", LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name), LOG_STR("err", why));
+    log_warn("Kafka did not take an event", LOG_STR("component", STR("eventrecorder")),
+             LOG_STR("output", o->name), LOG_STR("err", why));
 }
 
 /* Keyed by this host's name, so that one partition has its events in their order. */
@@ -253,7 +268,8 @@ static void name_kafka(struct buf *b, const struct event_kafka_output *c)
 static bool append(struct event_recorder *r, struct str path, struct str text, struct err *err)
 {
     struct fs_file *f = NULL;
-    bool ok = r->fs->open(r->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &f, err) && r->fs->write(r->fs, f, 0, text.p, text.n, err);
+    bool ok = r->fs->open(r->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &f, err) &&
+              r->fs->write(r->fs, f, 0, text.p, text.n, err);
     if (f)
         r->fs->close(r->fs, f);
     return ok;
@@ -263,7 +279,8 @@ static bool append(struct event_recorder *r, struct str path, struct str text, s
 
 static void count(struct output *o, enum event_type type, size_t bytes, bool ok)
 {
-    const struct str labels[] = { event_type_name(type), o->name, ok ? STR("success") : STR("error") };
+    const struct str labels[] = { event_type_name(type), o->name,
+                                  ok ? STR("success") : STR("error") };
     counter_add(metric_vec_counter(o->r->stats.recorded, labels), 1);
     if (ok)
         counter_add(metric_vec_counter(o->r->stats.bytes, labels), bytes);
@@ -285,9 +302,11 @@ static void write_lines(struct output *o, struct str lines)
     if (o->file)
         ok = append(r, o->file->path, buf_view(&text), &err);
     else if (!one_by_one)
-        ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) || err_set(&err, ERR_IO, "standard output does not take it");
+        ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) ||
+             err_set(&err, ERR_IO, "standard output does not take it");
     if (!ok)
-        log_error("Failed to write event", LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name), LOG_ERR(&err));
+        log_error("Failed to write event", LOG_STR("component", STR("eventrecorder")),
+                  LOG_STR("output", o->name), LOG_ERR(&err));
     while (events_take(&lines, &type, &json)) {
         if (o->webhook)
             post_event(o, json);
@@ -310,14 +329,21 @@ static void name_webhook(struct buf *b, struct str url)
     size_t slash = str_find_byte(str_from(url, host), '/');
     struct str authority = str_sub(url, host, slash);
     size_t at = str_find_byte(authority, '@');
-    buf_printf(b, "webhook:%.*s%.*s", (int)host, url.p, STR_ARG(str_from(url, at == STR_NPOS ? host : host + at + 1)));
+    buf_printf(b, "webhook:%.*s%.*s", (int)host, url.p,
+               STR_ARG(str_from(url, at == STR_NPOS ? host : host + at + 1)));
 }
 
-static struct output *add(struct event_recorder *r, const struct config *c, const struct event_file_output *file,
-                          const struct event_webhook_output *webhook, const struct event_kafka_output *kafka)
+static struct output *add(struct event_recorder *r, const struct config *c,
+                          const struct event_file_output *file,
+                          const struct event_webhook_output *webhook,
+                          const struct event_kafka_output *kafka)
 {
     struct output *o = MEM_NEW(struct output);
-    *o = (struct output){ .next = r->outputs, .r = r, .config = config_retain(c), .file = file, .webhook = webhook,
+    *o = (struct output){ .next = r->outputs,
+                          .r = r,
+                          .config = config_retain(c),
+                          .file = file,
+                          .webhook = webhook,
                           .flush = { .fire = flush, .arg = o } };
     o->last = &o->waiting;
     r->outputs = o;
@@ -333,18 +359,27 @@ static struct output *add(struct event_recorder *r, const struct config *c, cons
     return o;
 }
 
-static void add_kafka(struct event_recorder *r, const struct config *config, const struct event_kafka_output *c)
+static void add_kafka(struct event_recorder *r, const struct config *config,
+                      const struct event_kafka_output *c)
 {
     struct output *o = add(r, config, NULL, NULL, c);
     struct err err = { 0 };
     const struct kafka_producer_options options = {
-        .brokers = c->brokers, .topic = c->topic, .client_id = c->client_id, .acks = c->acks, .compression = c->compression,
-        .messages_max = c->buffer_size, .tls = c->tls_config, .failed = kafka_failed, .arg = o,
+        .brokers = c->brokers,
+        .topic = c->topic,
+        .client_id = c->client_id,
+        .acks = c->acks,
+        .compression = c->compression,
+        .messages_max = c->buffer_size,
+        .tls = c->tls_config,
+        .failed = kafka_failed,
+        .arg = o,
     };
     o->kafka = kafka_producer_open(&options, &err);
     if (o->kafka)
         return;
-    log_error("Failed to create kafka event recorder output", LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+    log_error("Failed to create kafka event recorder output",
+              LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
               LOG_ERR(&err));
     o->closed = true;
     close_if_done(r);
@@ -462,7 +497,9 @@ struct event_recorder *event_recorder_start(const struct process *p, struct err 
     r->drained = (struct loop_timer){ .fire = drained, .arg = r };
     r->loop = loop_new("events");
     r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, deliver, r);
-    r->http = http_client_new(r->loop, &(struct http_client_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
+    r->http =
+        http_client_new(r->loop, &(struct http_client_options){
+                                     .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
     if (loop_thread_start(&r->thread, "events", r->loop, err)) {
         metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
         return r;

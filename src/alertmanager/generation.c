@@ -12,7 +12,7 @@
 #include "io/zones.h"
 #include "notify/default_templates.h"
 
-#define SECRET_FILE_BYTES_MAX    (1024 * 1024)
+#define SECRET_FILE_BYTES_MAX (1024 * 1024)
 
 static void destroy(void *context)
 {
@@ -38,7 +38,8 @@ static bool parse_templates(struct generation *g, struct fs *fs, struct err *err
     return ok || err_wrap(err, "failed to parse templates");
 }
 
-static void build_receiver(struct generation *g, const struct config_receiver *from, struct notify_receiver *to)
+static void build_receiver(struct generation *g, const struct config_receiver *from,
+                           struct notify_receiver *to)
 {
     size_t total = 0;
     for (size_t k = 0; k < RECEIVER_KINDS; k++)
@@ -49,10 +50,15 @@ static void build_receiver(struct generation *g, const struct config_receiver *f
         for (size_t i = 0; i < from->kinds[k].n; i++) {
             const void *config = config_receiver_integration(from, (enum receiver_kind)k, i);
             const struct receiver_common *common = config;
-            v[n++] = (struct notify_integration){ .row = receiver_rows[k], .config = config,
-                                                  .name = receiver_rows[k]->name, .idx = u32_from_size(i),
+            v[n++] = (struct notify_integration){ .row = receiver_rows[k],
+                                                  .config = config,
+                                                  .name = receiver_rows[k]->name,
+                                                  .idx = u32_from_size(i),
                                                   .send_resolved = common->send_resolved,
-                                                  .alerts_max = receiver_rows[k]->alerts_max ? receiver_rows[k]->alerts_max(config) : 0 };
+                                                  .alerts_max =
+                                                      receiver_rows[k]->alerts_max
+                                                          ? receiver_rows[k]->alerts_max(config)
+                                                          : 0 };
         }
     *to = (struct notify_receiver){ .name = from->name, .v = v, .n = n };
 }
@@ -70,10 +76,12 @@ static void build_receivers(struct generation *g, struct str external_url)
 
 /* What a receiver reads once, and what it could not send with. `checked` is the HTTP block that was looked at last: most
  * receivers share the global one. */
-static bool load_receiver(struct generation *g, size_t kind, void *config, const struct http_client_config **checked, struct err *err)
+static bool load_receiver(struct generation *g, size_t kind, void *config,
+                          const struct http_client_config **checked, struct err *err)
 {
     const struct receiver_common *common = config;
-    if (common->http_config && common->http_config != *checked && !tls_check_client_config(common->http_config, fs_posix(), err))
+    if (common->http_config && common->http_config != *checked &&
+        !tls_check_client_config(common->http_config, fs_posix(), err))
         return err_wrap(err, "line %u", common->line);
     if (common->http_config)
         *checked = common->http_config;
@@ -101,11 +109,13 @@ static bool build_routes(struct generation *g, struct err *err)
     size_t count = c->time_intervals_count + c->mute_time_intervals_count, n = 0;
     struct notify_window *windows = arena_alloc_array(&g->arena, count, sizeof *windows);
     for (size_t i = 0; i < c->mute_time_intervals_count; i++, n++)
-        windows[n] = (struct notify_window){ c->mute_time_intervals[i].name, c->mute_time_intervals[i].compiled,
+        windows[n] = (struct notify_window){ c->mute_time_intervals[i].name,
+                                             c->mute_time_intervals[i].compiled,
                                              c->mute_time_intervals[i].intervals_count };
     for (size_t i = 0; i < c->time_intervals_count; i++, n++)
-        windows[n] = (struct notify_window){ c->time_intervals[i].name, c->time_intervals[i].compiled,
-                                             c->time_intervals[i].intervals_count };
+        windows[n] =
+            (struct notify_window){ c->time_intervals[i].name, c->time_intervals[i].compiled,
+                                    c->time_intervals[i].intervals_count };
     const struct route_env env = { g->receivers.v, g->receivers.n, windows, n };
     g->routes = route_tree_new(c->route, &env, err);
     return g->routes != NULL;
@@ -121,7 +131,8 @@ static void build_rules(struct generation *g)
     g->dispatch.rules_count = c->inhibit_rules_count;
 }
 
-struct generation *generation_new(struct config *config, const struct generation_options *options, struct err *err)
+struct generation *generation_new(struct config *config, const struct generation_options *options,
+                                  struct err *err)
 {
     struct generation *g = MEM_NEW(struct generation);
     arena_init(&g->arena, ARENA_NO_LIMIT);
@@ -133,9 +144,12 @@ struct generation *generation_new(struct config *config, const struct generation
     if (ok) {
         build_receivers(g, options->external_url);
         build_rules(g);
-        g->env = (struct receiver_env){ .templates = g->templates, .hostname = arena_str(&g->arena, options->hostname),
+        g->env = (struct receiver_env){ .templates = g->templates,
+                                        .hostname = arena_str(&g->arena, options->hostname),
                                         .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
-                                        .read_file = read_secret, .environment = env_get, .zone = zones_hook };
+                                        .read_file = read_secret,
+                                        .environment = env_get,
+                                        .zone = zones_hook };
         ok = build_routes(g, err) && load_receivers(g, err);
     }
     if (!ok) {
@@ -165,18 +179,23 @@ void generation_log(const struct generation *g, int64_t retention_ms)
     for (size_t i = 0; i < g->config->receivers_count; i++)
         if (!g->config->receivers[i].used)
             log_info("Receiver is unused because no route names it",
-                     LOG_STR("component", STR("configuration")), LOG_STR("receiver", g->config->receivers[i].name));
+                     LOG_STR("component", STR("configuration")),
+                     LOG_STR("receiver", g->config->receivers[i].name));
     for (size_t i = 0; i < route_tree_count(g->routes); i++) {
         const struct route *r = route_tree_at(g->routes, i);
         if (r->repeat_interval_ms > retention_ms)
-            log_warn("This route may repeat notifications early, because its notification log entries expire before "
+            log_warn("This route may repeat notifications early, because its notification log "
+                     "entries expire before "
                      "repeat_interval has passed. Raise --data.retention.",
-                     LOG_STR("component", STR("configuration")), LOG_DUR("repeat_interval", r->repeat_interval_ms),
+                     LOG_STR("component", STR("configuration")),
+                     LOG_DUR("repeat_interval", r->repeat_interval_ms),
                      LOG_DUR("retention", retention_ms), LOG_STR("route", r->key));
         if (r->repeat_interval_ms < r->group_interval_ms)
-            log_warn("This route repeats notifications later than repeat_interval, because its groups are flushed only "
+            log_warn("This route repeats notifications later than repeat_interval, because its "
+                     "groups are flushed only "
                      "once per group_interval.",
-                     LOG_STR("component", STR("configuration")), LOG_DUR("repeat_interval", r->repeat_interval_ms),
+                     LOG_STR("component", STR("configuration")),
+                     LOG_DUR("repeat_interval", r->repeat_interval_ms),
                      LOG_DUR("group_interval", r->group_interval_ms), LOG_STR("route", r->key));
     }
 }

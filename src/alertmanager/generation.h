@@ -29,7 +29,9 @@ struct generation_options {
 };
 
 /* Takes the reference of config over, also when it fails. The caller holds one reference: generation_release(). */
-MUST_CHECK struct generation *generation_new(struct config *config, const struct generation_options *options, struct err *err);
+MUST_CHECK struct generation *generation_new(struct config *config,
+                                             const struct generation_options *options,
+                                             struct err *err);
 void generation_release(struct generation *g);
 /* The generation that these receivers belong to. */
 struct generation *generation_of(struct notify_receivers *r);

@@ -8,10 +8,10 @@
 #include "silence/ack.h"
 #include "wire/varint.h"
 
-#define FILE_BYTES_MAX (HISTORY_BYTES_MAX / 2)
-#define LETTERS_MAX    64
-#define ANNOTATIONS_MAX 512 /* bytes of them that a change shows */
-#define SHARED_MAX     ((size_t)256 << 10) /* of a moment; the notification log tells the rest */
+#define FILE_BYTES_MAX  (HISTORY_BYTES_MAX / 2)
+#define LETTERS_MAX     64
+#define ANNOTATIONS_MAX 512                 /* bytes of them that a change shows */
+#define SHARED_MAX      ((size_t)256 << 10) /* of a moment; the notification log tells the rest */
 
 struct letter {
     struct mail mail;
@@ -19,17 +19,17 @@ struct letter {
 };
 struct history_log {
     struct history *history;
-    int64_t retention_ms; /* 0: it is off */
+    int64_t retention_ms;      /* 0: it is off */
     struct loop *owner, *loop; /* the alert thread's; the writer's */
     struct loop_timer timer;
     struct mailbox *inbox;
     struct loop_thread thread;
     struct arena arena;
-    struct buf early_asks; /* each behind its length */
+    struct buf early_asks;     /* each behind its length */
     struct buf receiver, list; /* of the event in the making */
-    struct str_list members; /* names that were there last, in memory of their own */
+    struct str_list members;   /* names that were there last, in memory of their own */
     struct arena names;
-    struct str self; /* one of them; empty: there is no cluster */
+    struct str self;   /* one of them; empty: there is no cluster */
     struct buf shared; /* for the other replicas */
     history_tell_fn *tell;
     void *tell_arg;
@@ -209,7 +209,8 @@ static void ask_who_came(struct history_log *l, const struct str *names, size_t 
 void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n)
 {
     bool sent = n->kind == NOTIFY_NOTICE_SENT || n->kind == NOTIFY_NOTICE_RECOVERED;
-    if (l->retention_ms == 0 || (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_REFUSED))
+    if (l->retention_ms == 0 ||
+        (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_REFUSED))
         return;
     buf_reset(&l->receiver);
     buf_str(&l->receiver, n->receiver);
@@ -219,9 +220,16 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
     for (size_t i = 0; i < n->listed_count; i++)
         history_list_add(&l->list, n->listed[i].fp, n->listed[i].resolved);
     struct history_event e = {
-        .kind = sent ? HISTORY_SENT : HISTORY_REFUSED, .at = now, .group = n->group_key, .text = n->err,
+        .kind = sent ? HISTORY_SENT : HISTORY_REFUSED,
+        .at = now,
+        .group = n->group_key,
+        .text = n->err,
         .receiver = buf_view(&l->receiver),
-        .count = n->alerts, .seconds = n->seconds, .resolved = n->resolved, .cut = n->cut, .list = buf_view(&l->list),
+        .count = n->alerts,
+        .seconds = n->seconds,
+        .resolved = n->resolved,
+        .cut = n->cut,
+        .list = buf_view(&l->list),
     };
     add_own(l, &e);
 }
@@ -243,12 +251,15 @@ static void add_change(struct history_log *l, wall_ms now, const struct alert *a
     size_t n = text.n < ANNOTATIONS_MAX ? text.n : ANNOTATIONS_MAX;
     while (n < text.n && (text.p[n] & 0xc0) == 0x80) /* inside a character */
         n--;
-    history_add(l->history, &(struct history_event){ .kind = HISTORY_CHANGED, .at = now, .labels = alert_labels(a, &l->arena),
+    history_add(l->history, &(struct history_event){ .kind = HISTORY_CHANGED,
+                                                     .at = now,
+                                                     .labels = alert_labels(a, &l->arena),
                                                      .text = str_of(text.p, n) });
     buf_deinit(&text);
 }
 
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires, wall_ms ended)
+void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
+                       wall_ms ended)
 {
     if (l->retention_ms == 0)
         return;
@@ -256,8 +267,12 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
     bool fired = history_last_of(l->history, a->fp) != HISTORY_RESOLVED;
     double age = (double)(now - (fires ? wire_time_to_ms(a->starts_at) : ended)) / 1000;
     if (fires != fired)
-        history_add_alert(l->history, a->fp, &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED, .at = now,
-                                                                      .labels = alert_labels(a, &l->arena), .seconds = age });
+        history_add_alert(
+            l->history, a->fp,
+            &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED,
+                                     .at = now,
+                                     .labels = alert_labels(a, &l->arena),
+                                     .seconds = age });
     if (fires && history_note_annotations(l->history, a->fp, annotations_hash(a)))
         add_change(l, now, a);
     history_log_catch_up(l);
@@ -265,7 +280,8 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
 
 /* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and differs from one in that it lists
  * alerts. */
-static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack, enum history_kind kind)
+static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack,
+                    enum history_kind kind)
 {
     struct buf text = { 0 }, list = { 0 };
     buf_printf(&text, "by %.*s", STR_ARG(ack->silence->created_by));
@@ -279,8 +295,12 @@ static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack, e
     for (size_t i = 0; i < ack->alerts_count && i < NOTIFY_LISTED_MAX; i++)
         history_list_add(&list, ack_fingerprint(ack, i), false);
 
-    add_own(l, &(struct history_event){ .kind = kind, .at = now, .group = ack->silence->id, .text = buf_view(&text),
-                                        .count = ack->alerts_count, .list = buf_view(&list) });
+    add_own(l, &(struct history_event){ .kind = kind,
+                                        .at = now,
+                                        .group = ack->silence->id,
+                                        .text = buf_view(&text),
+                                        .count = ack->alerts_count,
+                                        .list = buf_view(&list) });
     buf_deinit(&text);
     buf_deinit(&list);
 }
@@ -290,25 +310,29 @@ void history_log_silence(struct history_log *l, wall_ms now, const struct silenc
     const struct silence *s = c->silence;
     struct buf text = { 0 };
     struct ack ack;
-    enum history_kind kind = c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_OVER : HISTORY_SILENCED;
+    enum history_kind kind =
+        c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_OVER : HISTORY_SILENCED;
     if (l->retention_ms == 0)
         return;
     if (ack_decode(s, &ack)) {
         add_ack(l, now, &ack, kind);
         return;
     }
-    buf_printf(&text, "%sby %.*s: %.*s", c->kind == SILENCE_UPDATED ? "changed " : "", STR_ARG(s->created_by), STR_ARG(s->comment));
+    buf_printf(&text, "%sby %.*s: %.*s", c->kind == SILENCE_UPDATED ? "changed " : "",
+               STR_ARG(s->created_by), STR_ARG(s->comment));
     for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
         const struct matcher *m = &s->sets[0].v[i];
         struct str op = match_op_text(m->op);
-        buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(m->name), STR_ARG(op), STR_ARG(m->value));
+        buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(m->name), STR_ARG(op),
+                   STR_ARG(m->value));
     }
     buf_str(&text, s->sets_count ? STR(")") : STR_EMPTY);
     if (c->kind != SILENCE_EXPIRED_NOW) { /* that it runs out is nobody's doing, and no event */
         buf_c(&text, " until ");
         rfc3339_write_ms(&text, s->ends_at);
     }
-    add_own(l, &(struct history_event){ .kind = kind, .at = now, .group = s->id, .text = buf_view(&text) });
+    add_own(l, &(struct history_event){
+                   .kind = kind, .at = now, .group = s->id, .text = buf_view(&text) });
     buf_deinit(&text);
 }
 
@@ -327,19 +351,22 @@ void history_log_members(struct history_log *l, wall_ms now, const struct claim_
         return;
     struct arena texts;
     arena_init(&texts, ARENA_NO_LIMIT);
-    struct str *names = arena_alloc_array(&texts, members->n, sizeof *names), *came = mem_alloc_array(members->n, sizeof *came);
+    struct str *names = arena_alloc_array(&texts, members->n, sizeof *names),
+               *came = mem_alloc_array(members->n, sizeof *came);
     size_t came_count = 0, before = 0, after = 0;
     for (size_t i = 0; i < members->n; i++) {
         names[i] = arena_str(&texts, members->v[i].name);
         bool is_new = !has_next(l->members.v, l->members.n, &before, names[i]);
         if (l->members.n && is_new)
-            history_add(l->history, &(struct history_event){ .kind = HISTORY_JOINED, .at = now, .text = names[i] });
+            history_add(l->history, &(struct history_event){
+                                        .kind = HISTORY_JOINED, .at = now, .text = names[i] });
         if (i != members->self && members->v[i].claims && is_new)
             came[came_count++] = names[i];
     }
     for (size_t i = 0; i < l->members.n; i++)
         if (!has_next(names, members->n, &after, l->members.v[i]))
-            history_add(l->history, &(struct history_event){ .kind = HISTORY_LEFT, .at = now, .text = l->members.v[i] });
+            history_add(l->history, &(struct history_event){
+                                        .kind = HISTORY_LEFT, .at = now, .text = l->members.v[i] });
     arena_deinit(&l->names);
     l->members = (struct str_list){ names, members->n };
     l->names = texts;
@@ -366,7 +393,8 @@ static void stop_loop(void *arg)
     loop_stop(l->loop);
 }
 
-struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir, int64_t retention_ms, struct err *err)
+struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
+                                      int64_t retention_ms, struct err *err)
 {
     struct history_log *l = MEM_NEW(struct history_log);
     l->retention_ms = retention_ms;

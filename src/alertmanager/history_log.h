@@ -15,21 +15,24 @@
 #include "notify/pipeline.h"
 
 #define HISTORY_DELAY_MS 200
-#define HISTORY_MESH_KEY "tocsin.event"     /* what the other replicas are told: notifications and silences */
-#define HISTORY_ASK_KEY  "tocsin.event.ask" /* one that has come is asked what it did meanwhile */
+#define HISTORY_MESH_KEY                                                                           \
+    "tocsin.event" /* what the other replicas are told: notifications and silences */
+#define HISTORY_ASK_KEY "tocsin.event.ask" /* one that has come is asked what it did meanwhile */
 
 struct history_log;
 /* Reads the files; a damaged or unreadable one is told and left behind. Before `owner` runs. retention_ms 0: nothing is kept. */
-MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir, int64_t retention_ms,
-                                                 struct err *err);
+MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
+                                                 int64_t retention_ms, struct err *err);
 /* `tell` gets, on the alert thread, what is for the other replicas: for one, or, if `to` is empty, for all. */
 typedef void history_tell_fn(void *arg, struct str to, struct str key, struct str bytes);
 void history_log_on_news(struct history_log *l, history_tell_fn *tell, void *arg);
-void history_log_hear(struct history_log *l, wall_ms now, struct str key, struct str bytes); /* from one of them */
+void history_log_hear(struct history_log *l, wall_ms now, struct str key,
+                      struct str bytes);      /* from one of them */
 void history_log_stop(struct history_log *l); /* writes what is left; NULL is fine */
 
 void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n);
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires, wall_ms ended);
+void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
+                       wall_ms ended);
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
 void history_log_members(struct history_log *l, wall_ms now, const struct claim_members *members);
 struct history_view *history_log_view(struct history_log *l, wall_ms now);

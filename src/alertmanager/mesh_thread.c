@@ -24,11 +24,11 @@
 
 #include <stdlib.h>
 
-#define NEWS_ALERTS_MAX    1000         /* merged in one slice */
-#define STATE_SLICE_BYTES  (64 * 1024)  /* of a state for a peer, a turn */
-#define LINK_KEY           "tocsin.link"
-#define LEAVE_MS           12000
-#define ALERTS_HEARD_MS    500 /* an exchange of alerts that differ a little takes a few round trips */
+#define NEWS_ALERTS_MAX   1000        /* merged in one slice */
+#define STATE_SLICE_BYTES (64 * 1024) /* of a state for a peer, a turn */
+#define LINK_KEY          "tocsin.link"
+#define LEAVE_MS          12000
+#define ALERTS_HEARD_MS   500 /* an exchange of alerts that differ a little takes a few round trips */
 
 struct mesh_thread {
     const struct process *process;
@@ -41,11 +41,12 @@ struct mesh_thread {
     atomic_bool started;
 
     /* mesh side */
-    bool closed;       /* who speaks here has a secret; fixed at start */
-    uint64_t run;      /* tells this process from earlier ones of its name; never 0 */
-    uint64_t heard;    /* told to the alert thread when heard_timer fires */
+    bool closed;    /* who speaks here has a secret; fixed at start */
+    uint64_t run;   /* tells this process from earlier ones of its name; never 0 */
+    uint64_t heard; /* told to the alert thread when heard_timer fires */
     struct loop_timer heard_timer;
-    struct map tocsin; /* struct tocsin_member by name: who understands our keys, while it is a member or keeps its turn */
+    struct map
+        tocsin; /* struct tocsin_member by name: who understands our keys, while it is a member or keeps its turn */
     struct loop_timer leave_timer;
 
     struct lock lock; /* guards status */
@@ -62,7 +63,7 @@ struct mesh_thread {
 
 struct tocsin_member {
     struct buf name;
-    bool here; /* a member; else it failed a short time ago */
+    bool here;     /* a member; else it failed a short time ago */
     uint64_t link; /* the source that its rules are when they tell by HTTP; 0: it has not said */
     uint64_t run;  /* of its process; 0: it has not said since it became a member */
 };
@@ -110,7 +111,8 @@ static void on_alert_side(struct request *r, void (*run)(struct alert_thread *t,
 
 static struct alert_sync_entry entry_of(const struct alert_slot *s)
 {
-    return (struct alert_sync_entry){ s->fp, wire_time_to_ms(s->ends_at), wire_time_to_ms(s->updated_at) };
+    return (struct alert_sync_entry){ s->fp, wire_time_to_ms(s->ends_at),
+                                      wire_time_to_ms(s->updated_at) };
 }
 
 static bool counts(const struct alert_slot *s, wall_ms now, bool *resolved)
@@ -132,8 +134,8 @@ static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS]
             out[s->fp >> 56] ^= alert_sync_mix(s->fp, resolved);
 }
 
-static void sync_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(void *visit_arg, struct alert_sync_entry e),
-                      void *visit_arg)
+static void sync_list(void *arg, wall_ms now, unsigned bucket,
+                      void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg)
 {
     struct mesh_thread *m = arg;
     uint32_t cursor = 0;
@@ -145,7 +147,8 @@ static void sync_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(voi
 }
 
 static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
-                          void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg)
+                          void (*visit)(void *visit_arg, struct alert_sync_entry e),
+                          void *visit_arg)
 {
     struct mesh_thread *m = arg;
     uint32_t cursor = 0;
@@ -186,7 +189,8 @@ static void sync_step(struct mesh_thread *m, const struct alert_sync_event *ev)
 {
     alert_sync_step(m->sync, loop_now(m->alerts->loop), clock_agreed_ms(), ev, &m->sync_out);
     for (size_t i = 0; i < m->sync_out.count && shares_alerts(m); i++)
-        (void)gossip_io_send(m->mesh.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key, m->sync_out.msgs[i].bytes);
+        (void)gossip_io_send(m->mesh.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key,
+                             m->sync_out.msgs[i].bytes);
     alert_sync_out_reset(&m->sync_out);
     alert_thread_arm(m->alerts, &m->sync_timer, alert_sync_deadline(m->sync));
 }
@@ -215,7 +219,8 @@ static size_t merge_news(struct mesh_thread *m, struct str bytes)
     size_t n = 0, records = 0;
     bool failed = false;
     arena_reset(&m->record_arena);
-    for (; !failed && records < NEWS_ALERTS_MAX && pb_delimited(&rest, &record, &failed); records++) {
+    for (; !failed && records < NEWS_ALERTS_MAX && pb_delimited(&rest, &record, &failed);
+         records++) {
         struct alert_record *r = ARENA_NEW(&m->record_arena, struct alert_record);
         if (!alert_record_parse(&m->record_arena, record, r, &err)) {
             log_debug("an alert from a peer cannot be read", LOG_ERR(&err));
@@ -244,7 +249,8 @@ static void on_own_message(struct alert_thread *t, void *arg)
             return;
         }
     } else {
-        const struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE, .key = buf_view(&r->key),
+        const struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE,
+                                             .key = buf_view(&r->key),
                                              .bytes = buf_view(&r->bytes) };
         sync_step(r->m, &ev);
     }
@@ -368,7 +374,9 @@ static void hear_link(struct mesh_thread *m, struct str rest)
     if (from->run && from->run != run) /* it was back before anybody missed it */
         end_run(m, from);
     from->run = run;
-    from->link = link == own_link(m) ? 0 : link; /* replicas behind one address are one source, which lives on */
+    from->link = link == own_link(m)
+                     ? 0
+                     : link; /* replicas behind one address are one source, which lives on */
     if (asks)
         tell_link(m, rest, false);
 }
@@ -445,7 +453,9 @@ static void keep_status(struct mesh_thread *m, const struct peer_view *v)
                                       arena_str(&m->status_arena, v->members[i].address) };
     m->status = (struct api_cluster){ .name = arena_str(&m->status_arena, v->name),
                                       .status = v->ready ? STR("ready") : STR("settling"),
-                                      .peers = peers, .peers_count = v->members_count, .failed_count = v->failed_count };
+                                      .peers = peers,
+                                      .peers_count = v->members_count,
+                                      .failed_count = v->failed_count };
     lock_give(&m->lock);
 }
 
@@ -485,7 +495,8 @@ static void view(void *arg, const struct peer_view *v)
         continue;
     for (size_t i = 0; i < v->turns_count; i++) {
         const struct tocsin_member *t = map_get(&m->tocsin, v->turns[i]);
-        members[i] = (struct claim_member){ v->turns[i], i == v->turn || (t && t->here), i != v->turn && t && !t->here };
+        members[i] = (struct claim_member){ v->turns[i], i == v->turn || (t && t->here),
+                                            i != v->turn && t && !t->here };
     }
     const struct claim_members all = { members, v->turns_count, v->turn };
     if (v->members_count)
@@ -549,9 +560,12 @@ static void leave_timed_out(void *arg)
 static void tell_what_is_open(const struct mesh_thread *m)
 {
     LOG_AT(web_access_guarded(m->process->web) ? LOG_WARN : LOG_INFO,
-           shares_alerts(m) ? "The cluster has no secret: who reaches its port can read and change alerts, silences and what is notified"
-                            : "The cluster has no secret: who reaches its port can read and change silences and what is notified",
-           LOG_STR("component", STR("cluster")), LOG_STR("address", m->process->options->cluster_listen_address),
+           shares_alerts(m) ? "The cluster has no secret: who reaches its port can read and change "
+                              "alerts, silences and what is notified"
+                            : "The cluster has no secret: who reaches its port can read and change "
+                              "silences and what is notified",
+           LOG_STR("component", STR("cluster")),
+           LOG_STR("address", m->process->options->cluster_listen_address),
            LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
 }
 
@@ -564,30 +578,44 @@ static bool open_mesh(struct mesh_thread *m, struct err *err)
     m->closed = io.closed;
     io.plain = !shares_alerts(m);
     io.loop = m->loop;
-    io.events = (struct gossip_io_events){ .deliver = deliver, .need_state = need_state, .member = member, .view = view,
-                                           .started = started, .left = left, .compared = compared, .arg = m };
+    io.events = (struct gossip_io_events){ .deliver = deliver,
+                                           .need_state = need_state,
+                                           .member = member,
+                                           .view = view,
+                                           .started = started,
+                                           .left = left,
+                                           .compared = compared,
+                                           .arg = m };
     if (!m->closed)
         tell_what_is_open(m);
     if (!mesh_open(&m->mesh, p, &io, err))
         return false;
 
     const struct alert_sync_config sync = {
-        .name = mesh_thread_name(m), .seed = p->seed,
-        .store = { .arg = m, .bucket_hashes = sync_hashes, .bucket_list = sync_list, .expiring = sync_expiring,
-                   .lookup = sync_lookup, .encode = sync_encode },
+        .name = mesh_thread_name(m),
+        .seed = p->seed,
+        .store = { .arg = m,
+                   .bucket_hashes = sync_hashes,
+                   .bucket_list = sync_list,
+                   .expiring = sync_expiring,
+                   .lookup = sync_lookup,
+                   .encode = sync_encode },
     };
     m->sync = alert_sync_new(&sync, &m->sync_stats);
-    metric_registry_add(p->registry, alert_sync_metrics, alert_sync_metrics_count, &m->sync_stats, NULL, NULL);
+    metric_registry_add(p->registry, alert_sync_metrics, alert_sync_metrics_count, &m->sync_stats,
+                        NULL, NULL);
     if (io.tls_server)
-        metric_registry_add(p->registry, gossip_io_metrics, gossip_io_metrics_count, &m->mesh.io_stats, NULL, NULL);
+        metric_registry_add(p->registry, gossip_io_metrics, gossip_io_metrics_count,
+                            &m->mesh.io_stats, NULL, NULL);
     struct str warning = gossip_io_warning(m->mesh.io);
     if (warning.n)
-        log_warn("the advertised address may not be reachable by the peers", LOG_STR("component", STR("cluster")),
-                 LOG_STR("warning", warning));
+        log_warn("the advertised address may not be reachable by the peers",
+                 LOG_STR("component", STR("cluster")), LOG_STR("warning", warning));
     return true;
 }
 
-struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh_thread_options *options, struct err *err)
+struct mesh_thread *mesh_thread_start(const struct process *p,
+                                      const struct mesh_thread_options *options, struct err *err)
 {
     struct mesh_thread *m = MEM_NEW(struct mesh_thread);
     m->process = p;
@@ -619,7 +647,8 @@ void mesh_thread_hear(struct mesh_thread *m, uint64_t id)
 {
     const struct alert_sync_event hurry = { .kind = ALERT_SYNC_HURRY };
     sync_step(m, &hurry);
-    (void)gossip_io_compare(m->mesh.io, id); /* not taken: the alert thread waits no longer than DISPATCH_HEAR_MS */
+    (void)gossip_io_compare(
+        m->mesh.io, id); /* not taken: the alert thread waits no longer than DISPATCH_HEAR_MS */
 }
 
 static void arm_sync(struct alert_thread *t, void *arg)
@@ -642,9 +671,12 @@ void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_clust
     lock_take(&m->lock);
     struct api_peer *peers = arena_alloc_array(a, m->status.peers_count, sizeof *peers);
     for (size_t i = 0; i < m->status.peers_count; i++)
-        peers[i] = (struct api_peer){ arena_str(a, m->status.peers[i].name), arena_str(a, m->status.peers[i].address) };
-    *out = (struct api_cluster){ .name = arena_str(a, m->status.name), .status = arena_str(a, m->status.status),
-                                 .peers = peers, .peers_count = m->status.peers_count,
+        peers[i] = (struct api_peer){ arena_str(a, m->status.peers[i].name),
+                                      arena_str(a, m->status.peers[i].address) };
+    *out = (struct api_cluster){ .name = arena_str(a, m->status.name),
+                                 .status = arena_str(a, m->status.status),
+                                 .peers = peers,
+                                 .peers_count = m->status.peers_count,
                                  .failed_count = m->status.failed_count };
     lock_give(&m->lock);
 }
@@ -682,7 +714,8 @@ void mesh_thread_free(struct mesh_thread *m)
     if (!m)
         return;
     if (m->alerts)
-        loop_timer_stop(m->alerts->loop, &m->sync_timer); /* that loop outlives this struct, and runs no more */
+        loop_timer_stop(m->alerts->loop,
+                        &m->sync_timer); /* that loop outlives this struct, and runs no more */
     mesh_close(&m->mesh);
     loop_free(m->loop);
     alert_sync_free(m->sync);

@@ -10,8 +10,8 @@
 
 #define CARD_VERSION 1
 #define TEXT_MAX     512
-#define SAME_MS      2000              /* two readings of a clock that did not jump differ by less */
-#define BACKLOG_MS   5000              /* cards that have lain about are read within so long */
+#define SAME_MS      2000 /* two readings of a clock that did not jump differ by less */
+#define BACKLOG_MS   5000 /* cards that have lain about are read within so long */
 #define CLOCK_AGE_MS (4 * NODE_CARD_MS) /* who is silent for longer has no say */
 
 struct card {
@@ -37,9 +37,13 @@ static void put_text(struct buf *out, struct str s)
     buf_str(out, s);
 }
 
-void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool agreed, bool leaving)
+void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool agreed,
+                     bool leaving)
 {
-    const uint64_t numbers[] = { CARD_VERSION, n->config, n->silences, n->silences_count, n->alerts_count, zigzag_encode(now), leaving };
+    const uint64_t numbers[] = { CARD_VERSION,    n->config,
+                                 n->silences,     n->silences_count,
+                                 n->alerts_count, zigzag_encode(now),
+                                 leaving };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         uvarint_write(out, numbers[i]);
     put_text(out, n->name);
@@ -142,7 +146,8 @@ static void read_clock(const struct node_cards *c, struct card *card, wall_ms at
     if (!is_same(at_zero, card->clock_new))
         card->new_since = now;
     card->clock_new = at_zero;
-    bool believed = card->has_clock ? now.ms - card->new_since.ms >= BACKLOG_MS : !mono_before(now, c->backlog_until);
+    bool believed = card->has_clock ? now.ms - card->new_since.ms >= BACKLOG_MS
+                                    : !mono_before(now, c->backlog_until);
     if (believed || is_same(at_zero, own)) {
         card->clock = at_zero;
         card->has_clock = true;
@@ -154,7 +159,8 @@ void node_cards_paused(struct node_cards *c, mono_ms now)
     c->backlog_until = mono_add(now, BACKLOG_MS);
 }
 
-void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str self, struct str text)
+void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str self,
+                     struct str text)
 {
     struct api_node n;
     wall_ms clock;
@@ -162,7 +168,8 @@ void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str
     if (!read_card(text, &n, &clock, &agreed, &leaving) || str_eq(n.name, self))
         return;
     for (size_t k = c->n; k-- > 0;)
-        if (n.address.n && str_eq(c->v[k]->n.address, n.address) && !str_eq(c->v[k]->n.name, n.name))
+        if (n.address.n && str_eq(c->v[k]->n.address, n.address) &&
+            !str_eq(c->v[k]->n.name, n.name))
             drop(c, k);
     size_t i = find(c, n.name);
     if (leaving) {
@@ -195,7 +202,8 @@ static bool has_say(const struct card *card, mono_ms now)
     return card->has_clock && now.ms - card->heard.ms < CLOCK_AGE_MS;
 }
 
-bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms, wall_ms *at_zero)
+bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms,
+                      wall_ms *at_zero)
 {
     wall_ms *v = mem_alloc_array(c->n + 1, sizeof *v);
     size_t n = 0, same = 0;
@@ -242,21 +250,26 @@ static struct api_node copy_of(struct arena *a, const struct card *card, mono_ms
 static bool is_replaced(const struct api_cluster *members, const struct api_node *n)
 {
     for (size_t i = 0; i < members->peers_count; i++)
-        if (str_eq(members->peers[i].name, n->name) || (n->address.n && str_eq(members->peers[i].address, n->address)))
+        if (str_eq(members->peers[i].name, n->name) ||
+            (n->address.n && str_eq(members->peers[i].address, n->address)))
             return true;
     return false;
 }
 
-static struct api_node node_of(struct node_cards *c, struct arena *a, mono_ms now, const struct api_peer *peer, const struct api_node *self)
+static struct api_node node_of(struct node_cards *c, struct arena *a, mono_ms now,
+                               const struct api_peer *peer, const struct api_node *self)
 {
     size_t at = find(c, peer->name);
-    struct api_node n = str_eq(peer->name, self->name) ? *self : at < c->n ? copy_of(a, c->v[at], now) : (struct api_node){ .name = peer->name };
+    struct api_node n = str_eq(peer->name, self->name) ? *self
+                        : at < c->n                    ? copy_of(a, c->v[at], now)
+                                                       : (struct api_node){ .name = peer->name };
     n.address = peer->address;
     n.here = true;
     return n;
 }
 
-void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now, const struct api_cluster *members, const struct api_node *self,
+void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now,
+                     const struct api_cluster *members, const struct api_node *self,
                      struct api_ask *q)
 {
     struct api_node *v = arena_alloc_array(a, members->peers_count + c->n + 1, sizeof *v);

@@ -67,15 +67,19 @@ static void deliver(void *arg, struct mail *m)
     mem_free(mail);
 }
 
-struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts, struct err *err)
+struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts,
+                                      struct err *err)
 {
     struct send_thread *s = MEM_NEW(struct send_thread);
     s->alerts = alerts;
     s->turn_end = (struct loop_call){ .run = end_turn, .arg = s };
     s->loop = loop_new_timed("send");
     s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, deliver, s);
-    s->io = notify_io_new(s->loop, &(struct notify_io_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER), .env = env_of,
-                                                                .result = result, .arg = s });
+    s->io = notify_io_new(s->loop, &(struct notify_io_options){
+                                       .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
+                                       .env = env_of,
+                                       .result = result,
+                                       .arg = s });
     metric_registry_add(p->registry, http_client_metric_descs, http_client_metric_descs_count,
                         http_client_stats(notify_io_client(s->io)), NULL, NULL);
     if (loop_thread_start(&s->thread, "send", s->loop, err))
@@ -90,7 +94,8 @@ void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
     struct send_mail *m = MEM_NEW(struct send_mail);
     m->attempt = *a;
     atomic_fetch_add(&s->in_flight, 1);
-    if (mailbox_post_answer(s->inbox, &m->mail)) /* bounded by the groups, each of which waits for its answer */
+    if (mailbox_post_answer(
+            s->inbox, &m->mail)) /* bounded by the groups, each of which waits for its answer */
         return;
     notification_release(m->attempt.n);
     notify_receivers_release(m->attempt.receivers);

@@ -9,11 +9,16 @@
 
 struct send_thread;
 /* *alerts is there by the first attempt. */
-MUST_CHECK struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts, struct err *err);
-void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a); /* takes its references over */
+MUST_CHECK struct send_thread *send_thread_start(const struct process *p,
+                                                 struct alert_thread *const *alerts,
+                                                 struct err *err);
+void send_thread_attempt(struct send_thread *s,
+                         const struct notify_attempt *a); /* takes its references over */
 void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_left);
 size_t send_thread_in_flight(const struct send_thread *s); /* any thread */
-void send_thread_stop(struct send_thread *s); /* what is in flight ends cancelled; joins; NULL is fine */
-void send_thread_free(struct send_thread *s); /* after stop, when nobody can post any more; NULL is fine */
+void send_thread_stop(
+    struct send_thread *s); /* what is in flight ends cancelled; joins; NULL is fine */
+void send_thread_free(
+    struct send_thread *s); /* after stop, when nobody can post any more; NULL is fine */
 
 #endif

@@ -83,9 +83,11 @@ static bool posted_read(struct reading *r, struct posted *p)
         else if (str_eq_nocase(key, STR("annotations")))
             pairs_read(r, &r->annotations);
         else if (str_eq_nocase(key, STR("startsAt")))
-            p->has_starts = api_datetime_read(j, &p->starts_at, &p->starts_offset_s) && !wire_time_is_zero(p->starts_at);
+            p->has_starts = api_datetime_read(j, &p->starts_at, &p->starts_offset_s) &&
+                            !wire_time_is_zero(p->starts_at);
         else if (str_eq_nocase(key, STR("endsAt")))
-            p->has_ends = api_datetime_read(j, &p->ends_at, &p->ends_offset_s) && !wire_time_is_zero(p->ends_at);
+            p->has_ends = api_datetime_read(j, &p->ends_at, &p->ends_offset_s) &&
+                          !wire_time_is_zero(p->ends_at);
         else if (str_eq_nocase(key, STR("generatorURL")) && jr_peek(j) != JR_NULL)
             jr_str(j, &p->generator_url);
         else
@@ -116,10 +118,12 @@ static struct labels sorted_annotations(struct pairs *ps)
 static bool set_valid(struct labels ls, const char *what, bool classic, struct err *err)
 {
     for (size_t i = 0; i < ls.n; i++) {
-        bool named = classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
+        bool named =
+            classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
         if (named && utf8_valid(ls.v[i].value))
             continue;
-        return err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what, named ? "value" : "name",
+        return err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what,
+                       named ? "value" : "name",
                        go_quoted(named ? ls.v[i].value : ls.v[i].name).text);
     }
     return true;
@@ -188,12 +192,14 @@ static void alert_make(struct reading *r, const struct posted *p)
 }
 
 /* The first objection of the framework to one alert: it refuses the whole body for it. */
-static void check_posted(struct reading *r, const struct posted *p, size_t index, struct api_refusal *first)
+static void check_posted(struct reading *r, const struct posted *p, size_t index,
+                         struct api_refusal *first)
 {
     struct arena *a = r->arena;
     if (p->generator_url.n && !uri_valid(a, p->generator_url))
         api_refuse(first, 422, 601,
-                   arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index, api_quoted(a, p->generator_url)));
+                   arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index,
+                                api_quoted(a, p->generator_url)));
     else if (!p->has_labels)
         api_refuse(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
 }
@@ -215,13 +221,14 @@ static bool walk(struct reading *r, struct str body, struct api_refusal *refusal
             alert_make(r, &p);
     }
     if (!jr_finish_first(j, &err))
-        return api_refuse(refusal, 400, 400,
-                          arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
+        return api_refuse(
+            refusal, 400, 400,
+            arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
     return !first.status || api_refuse(refusal, first.status, first.code, first.message);
 }
 
-bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules, struct alerts_in *out,
-                     struct api_refusal *refusal)
+bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules,
+                     struct alerts_in *out, struct api_refusal *refusal)
 {
     *out = (struct alerts_in){ 0 };
     if (str_trim(body).n == 0)

@@ -17,7 +17,8 @@
 #include <stdint.h>
 
 struct alerts_in {
-    const struct alert_spec *specs; /* the valid ones, in order; they borrow from the body and the arena */
+    const struct alert_spec
+        *specs; /* the valid ones, in order; they borrow from the body and the arena */
     size_t specs_count;
     size_t firing, resolved; /* received, counted before validation */
     size_t invalid;
@@ -31,7 +32,8 @@ struct alerts_in_rules {
 };
 
 /* False: refused by the framework, *refusal says how; its text lives in the arena. */
-MUST_CHECK bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules,
-                                struct alerts_in *out, struct api_refusal *refusal);
+MUST_CHECK bool alerts_in_parse(struct arena *a, struct str body,
+                                const struct alerts_in_rules *rules, struct alerts_in *out,
+                                struct api_refusal *refusal);
 
 #endif

@@ -5,8 +5,8 @@
 #include "base/log.h"
 #include "config/config.h"
 #include "crypto/hash.h"
-#include "json/writer.h"
 #include "regex/effort.h"
+#include "json/writer.h"
 
 /* ---- answers ---- */
 
@@ -46,9 +46,11 @@ void api_body_end(struct api_call *c)
 void api_body_end_tagged(struct api_call *c)
 {
     buf_byte(&c->res->body, '\n');
-    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"", (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
+    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"",
+                                  (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
     http_response_header(c->res, STR("ETag"), tag);
-    if (str_contains(http_request_header(c->req, STR("If-None-Match")), str_from(tag, strlen("W/")))) {
+    if (str_contains(http_request_header(c->req, STR("If-None-Match")),
+                     str_from(tag, strlen("W/")))) {
         buf_reset(&c->res->body);
         api_answer_empty(c, 304);
     } else {
@@ -73,8 +75,9 @@ bool api_answer_bad(struct api_call *c, struct str text)
 
 void api_answer_failure(struct api_call *c, int status, const char *what, struct str why)
 {
-    log_error(what, LOG_STR("component", STR("api")), LOG_STR("version", STR("v2")), LOG_STR("path", c->req->path),
-              LOG_STR("method", c->req->method), LOG_STR("err", why));
+    log_error(what, LOG_STR("component", STR("api")), LOG_STR("version", STR("v2")),
+              LOG_STR("path", c->req->path), LOG_STR("method", c->req->method),
+              LOG_STR("err", why));
     api_answer_string(c, status, why);
 }
 
@@ -152,8 +155,9 @@ bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state))
 bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
 {
     static const struct str truths[] = {
-        STR_INIT("1"), STR_INIT("t"), STR_INIT("true"), STR_INIT("y"), STR_INIT("yes"), STR_INIT("ok"),
-        STR_INIT("on"), STR_INIT("enabled"), STR_INIT("checked"), STR_INIT("selected"),
+        STR_INIT("1"),       STR_INIT("t"),        STR_INIT("true"), STR_INIT("y"),
+        STR_INIT("yes"),     STR_INIT("ok"),       STR_INIT("on"),   STR_INIT("enabled"),
+        STR_INIT("checked"), STR_INIT("selected"),
     };
     struct str value = http_param_last(&c->params, name);
     if (value.n == 0)
@@ -171,7 +175,8 @@ bool api_param_matchers(struct api_call *c, struct str name, struct matchers *ou
     size_t effort = 0;
     *out = (struct matchers){ .v = arena_alloc_array(a, texts.n, sizeof *out->v) };
     for (size_t i = 0; i < texts.n; i++) {
-        if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) || !regex_spend(&effort, out->v[out->n++].re, err)) {
+        if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) ||
+            !regex_spend(&effort, out->v[out->n++].re, err)) {
             matchers_deinit(out);
             return false;
         }

@@ -19,12 +19,12 @@
 #include <stddef.h>
 
 enum api_question {
-    API_PUT_ALERTS,     /* in: specs */
-    API_ALERTS,         /* out: view, retained, without groups; NULL before the first configuration */
-    API_GROUPS,         /* out: view, retained, with groups, once the dispatcher has loaded */
-    API_SILENCES,       /* out: silences, retained */
-    API_SILENCE_GET,    /* in: id; out: silence retained, or not ok */
-    API_SILENCE_SET,    /* in: silence_spec; out: id_out */
+    API_PUT_ALERTS,  /* in: specs */
+    API_ALERTS,      /* out: view, retained, without groups; NULL before the first configuration */
+    API_GROUPS,      /* out: view, retained, with groups, once the dispatcher has loaded */
+    API_SILENCES,    /* out: silences, retained */
+    API_SILENCE_GET, /* in: id; out: silence retained, or not ok */
+    API_SILENCE_SET, /* in: silence_spec; out: id_out */
     API_SILENCE_EXPIRE, /* in: id */
     API_STATUS,         /* out: cluster */
     API_NODES,          /* out: cluster, nodes: self and whoever is or should be there, by name */
@@ -36,23 +36,24 @@ enum api_question {
 struct api_peer {
     struct str name, address;
 };
-struct api_cluster { /* in the arena of the request */
-    struct str name, status; /* "ready", "settling", "disabled" */
+struct api_cluster {              /* in the arena of the request */
+    struct str name, status;      /* "ready", "settling", "disabled" */
     const struct api_peer *peers; /* by name */
     size_t peers_count;
-    size_t failed_count; /* addresses that are tried again and again: of members that failed, and of peers that were never met */
+    size_t
+        failed_count; /* addresses that are tried again and again: of members that failed, and of peers that were never met */
 };
 
 struct api_node { /* one replica */
     struct str name, address;
-    bool self, here;   /* here: a member now; else it was one, and did not say good-bye */
-    bool tocsin;       /* it tells of itself; all below is 0 otherwise */
-    int64_t heard_ms;  /* since it did */
+    bool self, here;  /* here: a member now; else it was one, and did not say good-bye */
+    bool tocsin;      /* it tells of itself; all below is 0 otherwise */
+    int64_t heard_ms; /* since it did */
     struct str version;
     uint64_t config;   /* hash of its configuration */
     uint64_t silences; /* the same of those that are not over */
     uint64_t silences_count, alerts_count;
-    int64_t clock_ms;  /* its clock before ours */
+    int64_t clock_ms;   /* its clock before ours */
     struct str trouble; /* why it would refuse a silence; empty: it would not */
 };
 
@@ -61,7 +62,7 @@ struct api_logged { /* what the notification log has of one integration of a gro
     wall_ms at;     /* out: when it was last notified, here or elsewhere; 0: never */
     bool has_alert; /* out: the alert was in that notification, firing */
 };
-struct api_way { /* one alert at one of its routes */
+struct api_way {    /* one alert at one of its routes */
     uint64_t alert; /* labels_nflog_hash() */
     const struct route *route;
     struct labels group;
@@ -73,7 +74,8 @@ struct api_way { /* one alert at one of its routes */
 struct api_ask {
     enum api_question what;
     void (*done)(struct api_ask *q);
-    bool takes_long; /* done() does, with groups, silences or the history: it is not called on their owner's thread */
+    bool
+        takes_long; /* done() does, with groups, silences or the history: it is not called on their owner's thread */
     void *user;
     struct arena *arena; /* for the answer's texts */
     struct wire_time now;
@@ -96,7 +98,7 @@ struct api_ask {
     struct api_way **ways;
     size_t ways_count;
 
-    void *state;      /* the handler's own */
+    void *state; /* the handler's own */
 };
 
 struct api_backend {

@@ -32,9 +32,9 @@ struct listing {
     bool active, silenced, inhibited, muted;
     bool groups_wanted;
     bool prepared;
-    struct arena labels;      /* of the alert that is looked at */
+    struct arena labels; /* of the alert that is looked at */
 
-    bool *matches;            /* by row, the first `matched`: what the filters say; NULL: ask them */
+    bool *matches; /* by row, the first `matched`: what the filters say; NULL: ask them */
     size_t matched;
     const bool *route_passes; /* by route index */
     uint32_t *rows;           /* /alerts: what is listed */
@@ -43,8 +43,8 @@ struct listing {
     size_t groups_count;
     const struct str **receivers_of; /* by row: where its receivers begin, /groups only */
     uint32_t *receivers_count;
-    size_t at; /* next to write */
-    size_t alert_at;   /* in the group that is being written */
+    size_t at;       /* next to write */
+    size_t alert_at; /* in the group that is being written */
     bool inside_group;
     struct json_writer json;
     struct written_time ends_at, starts_at, updated_at;

@@ -86,7 +86,8 @@ static bool read_annotations(struct json_reader *j, struct posted *p)
             p->annotations[at - 1].value = value;
             continue;
         }
-        memmove(&p->annotations[at + 1], &p->annotations[at], (p->annotations_count - at) * sizeof *p->annotations);
+        memmove(&p->annotations[at + 1], &p->annotations[at],
+                (p->annotations_count - at) * sizeof *p->annotations);
         p->annotations[at] = (struct label){ key, value };
         p->annotations_count++;
     }
@@ -130,7 +131,10 @@ static struct str first_missing(struct arena *a, const struct posted *p)
         return STR("matchers");
     for (size_t i = 0; i < p->matchers_count; i++) {
         const struct posted_matcher *m = &p->matchers[i];
-        const char *missing = !m->has_regex ? "isRegex" : !m->has_name ? "name" : !m->has_value ? "value" : NULL;
+        const char *missing = !m->has_regex   ? "isRegex"
+                              : !m->has_name  ? "name"
+                              : !m->has_value ? "value"
+                                              : NULL;
         if (missing)
             return arena_printf(a, "matchers.%zu.%s", i, missing);
     }
@@ -140,16 +144,19 @@ static struct str first_missing(struct arena *a, const struct posted *p)
 static struct matchers *matchers_of(struct arena *a, const struct posted *p)
 {
     struct matchers *set = ARENA_NEW(a, struct matchers);
-    *set = (struct matchers){ arena_alloc_array(a, p->matchers_count, sizeof *set->v), p->matchers_count };
+    *set = (struct matchers){ arena_alloc_array(a, p->matchers_count, sizeof *set->v),
+                              p->matchers_count };
     for (size_t i = 0; i < set->n; i++) {
         const struct posted_matcher *m = &p->matchers[i];
-        enum match_op op = m->is_regex ? (m->is_not_equal ? MATCH_NRE : MATCH_RE) : (m->is_not_equal ? MATCH_NE : MATCH_EQ);
+        enum match_op op = m->is_regex ? (m->is_not_equal ? MATCH_NRE : MATCH_RE)
+                                       : (m->is_not_equal ? MATCH_NE : MATCH_EQ);
         set->v[i] = (struct matcher){ .op = op, .name = m->name, .value = m->value };
     }
     return set;
 }
 
-bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec, struct api_refusal *refusal)
+bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec,
+                      struct api_refusal *refusal)
 {
     struct json_reader j;
     struct posted p = { .spec = { .id = STR_EMPTY, .sets_count = 1 } };
@@ -160,14 +167,16 @@ bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spe
     if (!jr_take_null(&j))
         read_silence(&j, &p);
     if (!jr_finish_first(&j, &err))
-        return api_refuse(refusal, 400, 400,
-                          arena_printf(a, "parsing silence body from \"\" failed, because %s", err.text));
+        return api_refuse(
+            refusal, 400, 400,
+            arena_printf(a, "parsing silence body from \"\" failed, because %s", err.text));
     struct str missing = first_missing(a, &p);
     bool before_matchers = !p.has_comment || !p.has_created_by || !p.has_ends;
     if (p.has_matchers && p.matchers_count == 0 && !before_matchers)
         return api_refuse(refusal, 422, 612, STR("matchers in body should have at least 1 items"));
     if (missing.n)
-        return api_refuse(refusal, 422, 602, arena_printf(a, "%.*s in body is required", STR_ARG(missing)));
+        return api_refuse(refusal, 422, 602,
+                          arena_printf(a, "%.*s in body is required", STR_ARG(missing)));
     *spec = p.spec;
     spec->sets = matchers_of(a, &p);
     spec->annotations = (struct labels){ p.annotations, p.annotations_count };
@@ -177,7 +186,8 @@ bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spe
 bool silence_in_check(const struct silence_spec *spec, struct wire_time now, struct err *err)
 {
     if (wire_time_cmp(spec->starts_at, spec->ends_at) >= 0)
-        return err_set(err, ERR_INVALID, "Failed to create silence: start time must be before end time");
+        return err_set(err, ERR_INVALID,
+                       "Failed to create silence: start time must be before end time");
     if (wire_time_cmp(spec->ends_at, now) < 0)
         return err_set(err, ERR_INVALID, "Failed to create silence: end time can't be in the past");
     return true;

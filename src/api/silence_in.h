@@ -15,6 +15,7 @@
 MUST_CHECK bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec,
                                  struct api_refusal *refusal);
 /* The handler's checks before the store is asked: "Failed to create silence: ...". */
-MUST_CHECK bool silence_in_check(const struct silence_spec *spec, struct wire_time now, struct err *err);
+MUST_CHECK bool silence_in_check(const struct silence_spec *spec, struct wire_time now,
+                                 struct err *err);
 
 #endif

@@ -14,13 +14,15 @@
 #define API_TIME_MAX (INT64_MAX / 2)
 
 MUST_CHECK bool api_time_parse(struct str s, wall_ms *ms);
-MUST_CHECK bool api_duration_parse(struct str s, int64_t *ms, struct err *err); /* seconds, or "5m" */
+MUST_CHECK bool api_duration_parse(struct str s, int64_t *ms,
+                                   struct err *err); /* seconds, or "5m" */
 
 /* ---- /api/v2: strfmt's date-times ---- */
 
 /* RFC 3339, and what strfmt takes besides: "2024-01-02 03:04:05", "2024-01-02T03:04", "2024-01-02"; without a zone it is UTC. An
  * empty text is the Unix epoch. Errors are Go's: `parsing time "x" as "2006-01-02": …`. */
-MUST_CHECK bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, struct err *err);
+MUST_CHECK bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s,
+                                   struct err *err);
 /* The next value as one. False: it is null, or none; errors stay with the reader. */
 struct json_reader;
 bool api_datetime_read(struct json_reader *j, struct wire_time *t, int32_t *offset_s);

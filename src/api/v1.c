@@ -23,7 +23,8 @@ static void others_work(struct api_call *c)
     struct json_writer w;
     struct err err;
     json_writer_init(&w, &data);
-    if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w, &warnings, &err))
+    if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w,
+                      &warnings, &err))
         v1_answer(c, buf_view(&data), &warnings);
     else
         v1_bad(c, "%s", err.text);
@@ -37,11 +38,13 @@ static void others_handle(struct api_call *c)
 
 bool v1_is_served(const struct api_v1 *v, unsigned flags)
 {
-    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) | (v->replay ? 0 : V1_FULL);
+    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) |
+                            (v->replay ? 0 : V1_FULL);
     return !(flags & absent);
 }
 
-static void cross_origin(const struct api_v1 *v, const struct http_request *req, struct http_response *res)
+static void cross_origin(const struct api_v1 *v, const struct http_request *req,
+                         struct http_response *res)
 {
     struct str origin = http_request_header(req, STR("Origin"));
     if (v->no_cors)
@@ -49,7 +52,8 @@ static void cross_origin(const struct api_v1 *v, const struct http_request *req,
     http_response_header(res, STR("Vary"), STR("Origin"));
     if (origin.n == 0)
         return;
-    http_response_header(res, STR("Access-Control-Allow-Headers"), STR("Accept, Authorization, Content-Type, Origin"));
+    http_response_header(res, STR("Access-Control-Allow-Headers"),
+                         STR("Accept, Authorization, Content-Type, Origin"));
     http_response_header(res, STR("Access-Control-Allow-Methods"), STR("GET, POST, OPTIONS"));
     http_response_header(res, STR("Access-Control-Expose-Headers"), STR("Date"));
     if (!v->cors_origin || regex_match(v->cors_origin, origin))
@@ -68,7 +72,8 @@ static void handle(struct api_call *c, const struct api_route *r)
         cross_origin(c->v1, c->req, c->res);
     if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
         http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
-        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"), STR("Service Unavailable"));
+        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"),
+                           STR("Service Unavailable"));
         api_finish(c);
     } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
         v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
@@ -87,7 +92,8 @@ void api_v1_handle(struct api_call *c, struct str path)
         return;
     }
     enum http_route_result found = HTTP_ROUTE_FOUND;
-    if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena, &c->route) != HTTP_ROUTE_FOUND)
+    if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena,
+                                     &c->route) != HTTP_ROUTE_FOUND)
         found = http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
     if (found == HTTP_ROUTE_FOUND)
         handle(c, api_call_route(c));
@@ -102,7 +108,8 @@ void api_v1_handle_ruler(struct api_call *c, struct str path)
         { { "GET,POST,DELETE", "/rules/:namespace" }, v1_ruler, 0 },
         { { "GET,DELETE", "/rules/:namespace/:group" }, v1_ruler, 0 },
     };
-    enum http_route_result found = http_route(HTTP_ROUTES(ruler), c->req->method, path, c->req->arena, &c->route);
+    enum http_route_result found =
+        http_route(HTTP_ROUTES(ruler), c->req->method, path, c->req->arena, &c->route);
     if (found == HTTP_ROUTE_FOUND)
         v1_ruler(c);
     else
@@ -125,7 +132,8 @@ bool v1_hold(struct api_call *c, size_t bytes, struct err *err)
     if (atomic_load_explicit(&j->stop, memory_order_relaxed))
         return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
     j->held_bytes = bytes;
-    return !c->v1->budget.max_bytes || promql_budget_book(&c->v1->budget, &j->booked_bytes, bytes, err);
+    return !c->v1->budget.max_bytes ||
+           promql_budget_book(&c->v1->budget, &j->booked_bytes, bytes, err);
 }
 
 /* Around a body that outlives its job. */
@@ -158,7 +166,8 @@ static void pass_holdings_on(struct api_call *c)
     if (c->job->booked_bytes == 0)
         return;
     struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
-    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget, c->job->booked_bytes };
+    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget,
+                             c->job->booked_bytes };
     res->pull = pull_held;
     res->pull_end = end_held;
     res->pull_arg = b;

@@ -11,9 +11,11 @@
 
 const struct metric_desc api_metrics[] = {
     METRIC(COUNTER, struct api_stats, received_firing, "alertmanager_alerts_received_total",
-           "Alerts posted to the API, by whether they were firing or resolved.", "status=firing,version=v2"),
+           "Alerts posted to the API, by whether they were firing or resolved.",
+           "status=firing,version=v2"),
     METRIC(COUNTER, struct api_stats, received_resolved, "alertmanager_alerts_received_total",
-           "Alerts posted to the API, by whether they were firing or resolved.", "status=resolved,version=v2"),
+           "Alerts posted to the API, by whether they were firing or resolved.",
+           "status=resolved,version=v2"),
     METRIC(COUNTER, struct api_stats, invalid, "alertmanager_alerts_invalid_total",
            "Alerts posted to the API that failed validation.", "version=v2"),
 };
@@ -103,7 +105,8 @@ static void put_done(struct api_ask *q)
     struct api_call *c = q->user;
     const struct alerts_in *in = c->ask.state;
     if (!q->ok)
-        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, "Failed to create alerts", err_text(&q->err));
+        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, "Failed to create alerts",
+                           err_text(&q->err));
     else if (in->errors.n)
         api_answer_failure(c, 400, "Failed to validate alerts", in->errors);
     else
@@ -166,8 +169,8 @@ static const struct api_route routes[] = {
 
 static bool method_allowed_across(struct str method)
 {
-    return str_eq_nocase(method, STR("GET")) || str_eq_nocase(method, STR("POST")) || str_eq_nocase(method, STR("HEAD")) ||
-           str_eq_nocase(method, STR("OPTIONS"));
+    return str_eq_nocase(method, STR("GET")) || str_eq_nocase(method, STR("POST")) ||
+           str_eq_nocase(method, STR("HEAD")) || str_eq_nocase(method, STR("OPTIONS"));
 }
 
 static void cross_origin(const struct http_request *req, struct http_response *res)
@@ -180,7 +183,8 @@ static void cross_origin(const struct http_request *req, struct http_response *r
 
 static bool header_list_allowed(struct str list)
 {
-    static const struct str simple[] = { STR_INIT("accept"), STR_INIT("content-type"), STR_INIT("x-requested-with") };
+    static const struct str simple[] = { STR_INIT("accept"), STR_INIT("content-type"),
+                                         STR_INIT("x-requested-with") };
     struct str one;
     while (str_split(&list, ',', &one)) {
         bool known = false;
@@ -200,7 +204,9 @@ static void preflight(struct api_call *c)
     struct http_response *res = c->res;
     struct str method = http_request_header(req, STR("Access-Control-Request-Method"));
     struct str headers = http_request_header(req, STR("Access-Control-Request-Headers"));
-    http_response_header(res, STR("Vary"), STR("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"));
+    http_response_header(
+        res, STR("Vary"),
+        STR("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"));
     bool allowed = method_allowed_across(method);
     if (http_request_header(req, STR("Origin")).n && allowed && header_list_allowed(headers)) {
         http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
@@ -223,15 +229,19 @@ static void refuse_method(struct api_call *c)
     struct str rest = c->route.allowed, one, allowed = STR_EMPTY;
     while (str_split(&rest, ',', &one))
         if (!str_eq(str_trim(one), STR("OPTIONS")))
-            allowed = arena_printf(a, "%.*s%s%.*s", STR_ARG(allowed), allowed.n ? "," : "", STR_ARG(str_trim(one)));
+            allowed = arena_printf(a, "%.*s%s%.*s", STR_ARG(allowed), allowed.n ? "," : "",
+                                   STR_ARG(str_trim(one)));
     http_response_header(c->res, STR("Allow"), allowed);
-    refuse(c, 405, 405, arena_printf(a, "method %.*s is not allowed, but [%.*s] are", STR_ARG(c->req->method), STR_ARG(allowed)));
+    refuse(c, 405, 405,
+           arena_printf(a, "method %.*s is not allowed, but [%.*s] are", STR_ARG(c->req->method),
+                        STR_ARG(allowed)));
 }
 
 static bool accepts_json(const struct http_request *req)
 {
     for (size_t i = 0; i < req->headers_count; i++)
-        if (str_eq_nocase(req->headers[i].name, STR("Accept")) && http_accept_quality(req->headers[i].value, STR("application/json")))
+        if (str_eq_nocase(req->headers[i].name, STR("Accept")) &&
+            http_accept_quality(req->headers[i].value, STR("application/json")))
             return true;
     return !http_request_has_header(req, STR("Accept"));
 }
@@ -245,15 +255,20 @@ static bool sends_json(struct api_call *c)
         type = STR("application/octet-stream");
     if (!http_media_type_parse(c->req->arena, type, &media, &err) ||
         (str_find_byte(media.type, '/') == STR_NPOS &&
-         !err_set(&err, ERR_INVALID, "mediatype: malformed: \"%.*s\" has no subtype", STR_ARG(media.type)))) {
-        refuse(c, 400, 400, arena_printf(c->req->arena, "parsing Content-Type header from \"%.*s\" failed, because %s",
-                                         STR_ARG(type), err.text));
+         !err_set(&err, ERR_INVALID, "mediatype: malformed: \"%.*s\" has no subtype",
+                  STR_ARG(media.type)))) {
+        refuse(c, 400, 400,
+               arena_printf(c->req->arena,
+                            "parsing Content-Type header from \"%.*s\" failed, because %s",
+                            STR_ARG(type), err.text));
         return false;
     }
     if (str_eq(media.type, STR("application/json")))
         return true;
-    refuse(c, 415, 415, arena_printf(c->req->arena, "unsupported media type \"%.*s\", only [application/json] are allowed",
-                                     STR_ARG(media.type)));
+    refuse(c, 415, 415,
+           arena_printf(c->req->arena,
+                        "unsupported media type \"%.*s\", only [application/json] are allowed",
+                        STR_ARG(media.type)));
     return false;
 }
 
@@ -265,7 +280,8 @@ void api_answer_no_silence(struct api_call *c)
     if (uuid_valid(id))
         api_answer_empty(c, 404);
     else
-        refuse(c, 422, 601, arena_printf(a, "silenceID in path must be of type uuid: %s", api_quoted(a, id)));
+        refuse(c, 422, 601,
+               arena_printf(a, "silenceID in path must be of type uuid: %s", api_quoted(a, id)));
 }
 
 static struct str upper(struct arena *a, struct str s)
@@ -280,22 +296,27 @@ void api_v2_handle(struct api_call *c, struct str asked)
 {
     struct arena *a = c->req->arena;
     struct str path = asked;
-    if (path.n > 1 && path.p[path.n - 1] == '/') /* the framework's router looks for the cleaned path */
+    if (path.n > 1 &&
+        path.p[path.n - 1] == '/') /* the framework's router looks for the cleaned path */
         path.n--;
     c->config = c->api->backend.config(c->api->backend.arg);
-    if (str_eq(c->req->method, STR("OPTIONS")) && http_request_header(c->req, STR("Access-Control-Request-Method")).n) {
+    if (str_eq(c->req->method, STR("OPTIONS")) &&
+        http_request_header(c->req, STR("Access-Control-Request-Method")).n) {
         preflight(c);
         return;
     }
     cross_origin(c->req, c->res);
-    enum http_route_result found = http_route_exact(HTTP_ROUTES(routes), upper(a, c->req->method), path, a, &c->route);
-    bool has_body = c->req->body.n > 0; /* its type is then offered for the answer, too: Accept does not matter */
+    enum http_route_result found =
+        http_route_exact(HTTP_ROUTES(routes), upper(a, c->req->method), path, a, &c->route);
+    bool has_body = c->req->body.n >
+                    0; /* its type is then offered for the answer, too: Accept does not matter */
     if (found == HTTP_ROUTE_NOT_FOUND)
         refuse(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(asked)));
     else if (found != HTTP_ROUTE_FOUND)
         refuse_method(c);
     else if (!has_body && !accepts_json(c->req))
-        refuse(c, 406, 406, STR("unsupported media type requested, only [application/json] are available"));
+        refuse(c, 406, 406,
+               STR("unsupported media type requested, only [application/json] are available"));
     else if (!has_body || sends_json(c))
         api_call_route(c)->handle(c);
 }

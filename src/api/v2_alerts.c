@@ -7,9 +7,9 @@
 
 #include "api/time_param.h"
 #include "base/mem.h"
-#include "json/writer.h"
 #include "model/matcher_effort.h"
 #include "regex/effort.h"
+#include "json/writer.h"
 
 #include <stdlib.h>
 
@@ -61,7 +61,8 @@ static bool match_slice(struct listing *l)
         return true;
     if (!l->matches)
         l->matches = arena_alloc_array(l->arena, l->view->alerts_count, sizeof *l->matches);
-    for (uint64_t steps = 0; l->matched < l->view->alerts_count && steps < SLICE_STEPS; l->matched++) {
+    for (uint64_t steps = 0; l->matched < l->view->alerts_count && steps < SLICE_STEPS;
+         l->matched++) {
         arena_reset(&l->labels);
         struct labels ls = alert_labels(l->view->alerts[l->matched].alert, &l->labels);
         l->matches[l->matched] = matchers_match_bounded(&l->filters, ls, 1);
@@ -95,7 +96,8 @@ static _Thread_local const struct dispatch_alert_row *sorted_rows;
 
 static int by_job(const void *a, const void *b)
 {
-    return alert_compare(sorted_rows[*(const uint32_t *)a].alert, sorted_rows[*(const uint32_t *)b].alert);
+    return alert_compare(sorted_rows[*(const uint32_t *)a].alert,
+                         sorted_rows[*(const uint32_t *)b].alert);
 }
 
 static int by_group(const void *a, const void *b)
@@ -112,7 +114,8 @@ struct sort_key {
 };
 
 /* Fingerprints are hashes: a pass per byte beats comparing, from a few hundred alerts on, and is never worse than this. */
-static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort_key *spare, size_t n)
+static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort_key *spare,
+                                              size_t n)
 {
     for (unsigned shift = 0; shift < 64; shift += 8) {
         uint32_t begins[256] = { 0 };
@@ -182,7 +185,8 @@ static void pick_groups(struct listing *l)
             continue;
         struct listed_group *out = &l->groups[l->groups_count];
         *out = (struct listed_group){ .row = row,
-                                      .alerts = arena_alloc_array(l->arena, row->alerts_count, sizeof *out->alerts) };
+                                      .alerts = arena_alloc_array(l->arena, row->alerts_count,
+                                                                  sizeof *out->alerts) };
         for (size_t i = 0; i < row->alerts_count; i++)
             if (row_passes(l, &v->alerts[row->alerts[i]]))
                 out->alerts[out->alerts_count++] = row->alerts[i];
@@ -240,7 +244,8 @@ static void write_pairs(struct json_writer *w, struct alert_walk pairs)
         jw_kv(w, l.name, l.value);
 }
 
-static void write_time(struct json_writer *w, struct written_time *last, struct wire_time t, int32_t offset_s)
+static void write_time(struct json_writer *w, struct written_time *last, struct wire_time t,
+                       int32_t offset_s)
 {
     if (last->text.n == 0 || wire_time_cmp(last->t, t) != 0 || last->offset_s != offset_s) {
         buf_reset(&last->text);
@@ -257,8 +262,8 @@ static void write_strs(struct json_writer *w, const struct str *v, size_t n)
         jw_str(w, v[i]);
 }
 
-static void write_status(struct json_writer *w, const struct dispatch_alert_row *row, const struct str *muted_by,
-                         size_t muted_by_count)
+static void write_status(struct json_writer *w, const struct dispatch_alert_row *row,
+                         const struct str *muted_by, size_t muted_by_count)
 {
     write_text(w, STR("\"status\":{\"inhibitedBy\":["));
     if (row->inhibited) {
@@ -270,7 +275,8 @@ static void write_status(struct json_writer *w, const struct dispatch_alert_row 
     write_strs(w, muted_by, muted_by_count);
     write_text(w, STR("],\"silencedBy\":["));
     write_strs(w, row->silenced_by, row->silenced_by_count);
-    write_text(w, suppressed(row) || muted_by_count ? STR("],\"state\":\"suppressed\"}") : STR("],\"state\":\"active\"}"));
+    write_text(w, suppressed(row) || muted_by_count ? STR("],\"state\":\"suppressed\"}")
+                                                    : STR("],\"state\":\"active\"}"));
 }
 
 static void write_receiver_name(struct json_writer *w, struct str name)
@@ -288,7 +294,8 @@ static void write_receivers(struct listing *l, uint32_t index, bool grouped)
             write_receiver_name(&l->json, l->receivers_of[index][i]);
     else
         for (size_t i = 0; row->routes && i < row->routes->n; i++)
-            write_receiver_name(&l->json, route_tree_at(l->view->routes, row->routes->v[i])->receiver);
+            write_receiver_name(&l->json,
+                                route_tree_at(l->view->routes, row->routes->v[i])->receiver);
 }
 
 void listing_write_alert(struct listing *l, uint32_t index, const struct dispatch_group_row *group)
@@ -343,7 +350,8 @@ static bool write_group(struct listing *l, const struct listed_group *g, size_t 
     jw_key(w, STR("receiver"));
     write_receiver_name(w, g->row->route->receiver);
     jw_key(w, STR("routeLabels"));
-    labels_write_json(w, l->api->route_labels ? l->api->route_labels(l->api->route_labels_arg, l->arena, l->view, g->row)
+    labels_write_json(w, l->api->route_labels ? l->api->route_labels(l->api->route_labels_arg,
+                                                                     l->arena, l->view, g->row)
                                               : (struct labels){ 0 });
     jw_object_end(w);
     return true;
@@ -368,7 +376,8 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
     struct listing *l = arg;
     l->json.out = out;
     if (!l->prepared && !match_slice(l)) {
-        if (out->n == 0) /* a piece of white space: others have their turn, and a client that is gone is noticed */
+        if (out->n ==
+            0) /* a piece of white space: others have their turn, and a client that is gone is noticed */
             buf_byte(out, ' ');
         return true;
     }

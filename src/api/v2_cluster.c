@@ -38,7 +38,8 @@ static struct str clock_trouble(struct arena *a, int64_t ms)
 {
     if (ms <= CLOCK_OFF_MS && ms >= -CLOCK_OFF_MS)
         return STR_EMPTY;
-    return arena_printf(a, "its clock is %.1f s %s", (double)(ms < 0 ? -ms : ms) / 1000, ms < 0 ? "behind" : "ahead");
+    return arena_printf(a, "its clock is %.1f s %s", (double)(ms < 0 ? -ms : ms) / 1000,
+                        ms < 0 ? "behind" : "ahead");
 }
 
 /* Peers that the flags name and that were never a member: without this an instance that is alone by mistake would look like a cluster in
@@ -48,17 +49,20 @@ static struct str unmet_trouble(const struct api_ask *q)
     size_t failed = q->cluster.failed_count;
     for (size_t i = 0; i < q->nodes_count && failed; i++)
         failed -= !q->nodes[i].here;
-    return failed ? arena_printf(q->arena, "has never reached %zu of its peers", failed) : STR_EMPTY;
+    return failed ? arena_printf(q->arena, "has never reached %zu of its peers", failed)
+                  : STR_EMPTY;
 }
 
 /* Returns whether there is any. */
-static bool write_troubles(struct json_writer *w, const struct api_ask *q, const struct api_node *n, uint64_t config, uint64_t silences)
+static bool write_troubles(struct json_writer *w, const struct api_ask *q, const struct api_node *n,
+                           uint64_t config, uint64_t silences)
 {
     struct arena *a = q->arena;
     bool tells = n->here && n->tocsin, any = false;
     const struct str troubles[] = {
         n->here ? STR_EMPTY : STR("does not answer"),
-        tells && n->heard_ms > SILENT_MS ? arena_printf(a, "has told nothing of itself for %lld s", (long long)(n->heard_ms / 1000))
+        tells && n->heard_ms > SILENT_MS ? arena_printf(a, "has told nothing of itself for %lld s",
+                                                        (long long)(n->heard_ms / 1000))
                                          : STR_EMPTY,
         tells && n->config != config ? STR("has another configuration") : STR_EMPTY,
         tells && n->silences != silences ? STR("has other silences") : STR_EMPTY,
@@ -76,7 +80,8 @@ static bool write_troubles(struct json_writer *w, const struct api_ask *q, const
     return any;
 }
 
-static bool write_node(struct json_writer *w, const struct api_ask *q, const struct api_node *n, uint64_t config, uint64_t silences)
+static bool write_node(struct json_writer *w, const struct api_ask *q, const struct api_node *n,
+                       uint64_t config, uint64_t silences)
 {
     jw_object(w);
     jw_kv(w, STR("name"), n->name);
@@ -85,7 +90,8 @@ static bool write_node(struct json_writer *w, const struct api_ask *q, const str
     jw_kv_bool(w, STR("here"), n->here);
     if (n->tocsin) {
         jw_kv(w, STR("version"), n->version);
-        jw_kv(w, STR("configuration"), arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
+        jw_kv(w, STR("configuration"),
+              arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
         jw_kv_u64(w, STR("silences"), n->silences_count);
         jw_kv_u64(w, STR("alerts"), n->alerts_count);
         jw_kv_i64(w, STR("clockMilliseconds"), n->clock_ms);

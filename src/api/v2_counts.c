@@ -56,7 +56,9 @@ static void write_routes(struct counts *s)
     struct route_count *counts = arena_alloc_array(s->l.arena, n, sizeof *counts);
     uint32_t *taken = arena_alloc_array(s->l.arena, n, sizeof *taken);
     count_routes(s, counts);
-    for (size_t i = s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), taken, n) : 0; i-- > 0;)
+    for (size_t i = s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), taken, n)
+                                   : 0;
+         i-- > 0;)
         counts[taken[i]].taken = true;
     jw_key_array(w, STR("routes"));
     for (size_t i = 0; i < n; i++, buf_reset(&text)) {
@@ -169,13 +171,17 @@ static void count_the_past(struct day *d, struct history_view *history)
 {
     struct map64 ended = { 0 }; /* fingerprint -> the hours up to its end */
     struct history_event e;
-    for (; history_view_next(history, &d->scratch, &e) && (e.at >= d->from || ended.count); arena_reset(&d->scratch)) {
+    for (; history_view_next(history, &d->scratch, &e) && (e.at >= d->from || ended.count);
+         arena_reset(&d->scratch)) {
         fingerprint fp = labels_fingerprint(e.labels);
-        uintptr_t until = e.kind == HISTORY_RESOLVED ? hours_before(d, history_happened_at(&e) + HOUR_MS) : 0;
+        uintptr_t until =
+            e.kind == HISTORY_RESOLVED ? hours_before(d, history_happened_at(&e) + HOUR_MS) : 0;
         if (until)
             map64_put(&ended, fp, (void *)until);
         else if (e.kind == HISTORY_FIRING)
-            count_hours(d, fp, e.labels, (uintptr_t)map64_remove(&ended, fp) & ~hours_before(d, history_happened_at(&e)));
+            count_hours(d, fp, e.labels,
+                        (uintptr_t)map64_remove(&ended, fp) &
+                            ~hours_before(d, history_happened_at(&e)));
     }
     map64_deinit(&ended);
 }
@@ -189,7 +195,8 @@ static void write_day(struct counts *s)
     uint64_t id;
     arena_init(&d.scratch, ARENA_NO_LIMIT);
     d.routes = arena_alloc_array(s->l.arena, route_tree_count(d.tree), sizeof *d.routes);
-    for (size_t i = 0; i < IDS_MAX && str_split(&s->ids, ',', &text) && listing_parse_id(text, &id); i++) {
+    for (size_t i = 0; i < IDS_MAX && str_split(&s->ids, ',', &text) && listing_parse_id(text, &id);
+         i++) {
         b = ARENA_NEW(s->l.arena, struct bars);
         b->id = text;
         map64_put(&d.wanted, id, b);
@@ -197,7 +204,9 @@ static void write_day(struct counts *s)
     for (size_t i = 0; i < v->alerts_count; i++, arena_reset(&d.scratch)) {
         const struct alert *a = v->alerts[i].alert;
         wall_ms end = wire_time_to_ms(fires(s, &v->alerts[i]) ? s->l.now : v->alerts[i].ends_at);
-        count_hours(&d, a->fp, alert_labels(a, &d.scratch), hours_before(&d, end + HOUR_MS) & ~hours_before(&d, wire_time_to_ms(a->starts_at)));
+        count_hours(&d, a->fp, alert_labels(a, &d.scratch),
+                    hours_before(&d, end + HOUR_MS) &
+                        ~hours_before(&d, wire_time_to_ms(a->starts_at)));
     }
     count_the_past(&d, s->history);
     for (size_t cursor = 0; (b = map64_next(&d.wanted, &cursor)) != NULL;) {

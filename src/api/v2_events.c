@@ -9,20 +9,26 @@
 #include "api/time_param.h"
 #include "base/map.h"
 #include "base/num.h"
-#include "json/writer.h"
 #include "model/matcher_effort.h"
+#include "json/writer.h"
 
 #define LIMIT_DEFAULT 100
-#define SKEW_MS       60000 /* events of other replicas stand where they were heard, with the time of their clocks */
+#define SKEW_MS                                                                                    \
+    60000 /* events of other replicas stand where they were heard, with the time of their clocks */
 
 static const struct {
     const char *kind, *text;
 } names[HISTORY_KINDS] = {
-    [HISTORY_FIRING] = { "alert", "fires" },           [HISTORY_RESOLVED] = { "alert", "resolved" },
-    [HISTORY_SENT] = { "notification", "told" },       [HISTORY_REFUSED] = { "notification", "not told" },
-    [HISTORY_SILENCED] = { "silence", "silence" },     [HISTORY_SILENCE_OVER] = { "silence", "silence over" },
-    [HISTORY_JOINED] = { "cluster", "joined" },        [HISTORY_LEFT] = { "cluster", "left" },
-    [HISTORY_MUTED] = { "alert", "muted" },            [HISTORY_CHANGED] = { "alert", "changed" },
+    [HISTORY_FIRING] = { "alert", "fires" },
+    [HISTORY_RESOLVED] = { "alert", "resolved" },
+    [HISTORY_SENT] = { "notification", "told" },
+    [HISTORY_REFUSED] = { "notification", "not told" },
+    [HISTORY_SILENCED] = { "silence", "silence" },
+    [HISTORY_SILENCE_OVER] = { "silence", "silence over" },
+    [HISTORY_JOINED] = { "cluster", "joined" },
+    [HISTORY_LEFT] = { "cluster", "left" },
+    [HISTORY_MUTED] = { "alert", "muted" },
+    [HISTORY_CHANGED] = { "alert", "changed" },
     [HISTORY_DUE] = { "group", "due to tell" },
 };
 
@@ -46,7 +52,8 @@ struct labels listing_event_labels(struct arena *a, const struct history_event *
 {
     struct matchers ms;
     struct err err = { 0 };
-    if (!e->receiver.n || !matchers_parse(a, MATCHER_UTF8, labels_of_key(e->group), &ms, NULL, &err))
+    if (!e->receiver.n ||
+        !matchers_parse(a, MATCHER_UTF8, labels_of_key(e->group), &ms, NULL, &err))
         return e->labels;
     struct label *v = arena_alloc_array(a, ms.n, sizeof *v);
     for (size_t i = 0; i < ms.n; i++)
@@ -99,8 +106,9 @@ struct events {
     uint64_t alert, group; /* ids; 0: any */
     int64_t from, to, limit;
     bool latest, failed, with_names;
-    struct map64 alert_names; /* with `with_names`: from fingerprint to struct str, in the request's arena */
-    struct map64 told; /* with `latest`: groups and integrations that had their turn */
+    struct map64
+        alert_names; /* with `with_names`: from fingerprint to struct str, in the request's arena */
+    struct map64 told;             /* with `latest`: groups and integrations that had their turn */
     struct map64 wanted, unwanted; /* by the filter: the alerts whose labels the history has */
 };
 
@@ -117,14 +125,17 @@ static struct str receiver_of(const struct history_event *e)
 
 static bool is_last_word(struct events *ev, const struct history_event *e)
 {
-    return !ev->latest || !e->receiver.n || !map64_put(&ev->told, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
+    return !ev->latest || !e->receiver.n ||
+           !map64_put(&ev->told, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
 }
 
 static bool passes(struct events *ev, const struct history_event *e)
 {
-    if (e->at < ev->from || e->at > ev->to || (ev->kind.n && !str_eq(ev->kind, str_c(names[e->kind].kind))))
+    if (e->at < ev->from || e->at > ev->to ||
+        (ev->kind.n && !str_eq(ev->kind, str_c(names[e->kind].kind))))
         return false;
-    if ((ev->alert && ev->alert != labels_fingerprint(e->labels)) || (ev->receiver.n && !str_eq(ev->receiver, receiver_of(e))))
+    if ((ev->alert && ev->alert != labels_fingerprint(e->labels)) ||
+        (ev->receiver.n && !str_eq(ev->receiver, receiver_of(e))))
         return false;
     if (ev->group && ev->group != listing_group_id(e->group, receiver_of(e)))
         return false;
@@ -160,7 +171,8 @@ static bool matches(const struct events *ev, const struct history_event *e, stru
 }
 
 /* Writes the distinct names of the alerts that a notification lists, as far as the history has their labels. */
-static void write_alert_names(struct json_writer *w, const struct events *ev, const struct history_event *e)
+static void write_alert_names(struct json_writer *w, const struct events *ev,
+                              const struct history_event *e)
 {
     struct map written = { 0 };
     jw_key_array(w, STR("alertNames"));
@@ -175,7 +187,8 @@ static void write_alert_names(struct json_writer *w, const struct events *ev, co
     map_deinit(&written);
 }
 
-static void write_event(struct json_writer *w, const struct events *ev, const struct history_event *e, struct labels ls)
+static void write_event(struct json_writer *w, const struct events *ev,
+                        const struct history_event *e, struct labels ls)
 {
     struct buf text = { 0 };
     jw_object(w);
@@ -226,7 +239,9 @@ static void history_done(struct api_ask *q)
     api_body_begin(c, &w);
     jw_object(&w);
     jw_key_array(&w, STR("events"));
-    for (int64_t n = 0; n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS; arena_reset(&a)) {
+    for (int64_t n = 0;
+         n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS;
+         arena_reset(&a)) {
         if (!passes(ev, &e))
             continue;
         struct labels ls = listing_event_labels(&a, &e);
@@ -257,7 +272,9 @@ static void sort_alerts(struct api_ask *q)
             continue;
         fingerprint fp = labels_fingerprint(e.labels);
         if (ev->filters.n)
-            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted : &ev->unwanted, fp, ev);
+            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted
+                                                                        : &ev->unwanted,
+                      fp, ev);
         if (ev->with_names && !map64_get(&ev->alert_names, fp)) {
             struct str *name = ARENA_NEW(c->req->arena, struct str);
             *name = arena_str(c->req->arena, labels_get(e.labels, STR("alertname")));
@@ -276,7 +293,9 @@ static bool read_time(struct api_call *c, struct str name, int64_t *ms)
     if (text.n == 0)
         return true;
     if (!rfc3339_parse(text, &t, NULL))
-        return api_answer_bad(c, arena_printf(c->req->arena, "%.*s: a time such as 2026-01-31T12:00:00Z", STR_ARG(name)));
+        return api_answer_bad(c, arena_printf(c->req->arena,
+                                              "%.*s: a time such as 2026-01-31T12:00:00Z",
+                                              STR_ARG(name)));
     *ms = wire_time_to_ms(t);
     return true;
 }
@@ -291,9 +310,9 @@ void api_get_events(struct api_call *c)
     ev->with_names = api_param_bool(c, STR("alertNames"), false);
     ev->limit = LIMIT_DEFAULT;
     ev->to = INT64_MAX;
-    if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) || !read_time(c, STR("to"), &ev->to) ||
-        !listing_param_id(c, STR("fingerprint"), &ev->alert) || !listing_param_id(c, STR("group"), &ev->group) ||
-        !api_param_filter(c, &ev->filters))
+    if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) ||
+        !read_time(c, STR("to"), &ev->to) || !listing_param_id(c, STR("fingerprint"), &ev->alert) ||
+        !listing_param_id(c, STR("group"), &ev->group) || !api_param_filter(c, &ev->filters))
         return;
     c->ask.state = ev;
     c->ask.takes_long = true;

@@ -3,8 +3,8 @@
 #include "api/api.h"
 
 #include "api/silence_in.h"
-#include "json/writer.h"
 #include "model/matcher_json.h"
+#include "json/writer.h"
 
 #define PIECE_BYTES (48 * 1024)
 
@@ -29,10 +29,12 @@ static void write_silence(struct json_writer *w, const struct silence *s, struct
 
 static void answer_many_sets(struct api_call *c, const struct silence *s)
 {
-    api_answer_string(c, 500,
-                      arena_printf(c->req->arena,
-                                   "silence '%.*s' has multiple matcher sets which is not supported by this API version",
-                                   STR_ARG(s->id)));
+    api_answer_string(
+        c, 500,
+        arena_printf(
+            c->req->arena,
+            "silence '%.*s' has multiple matcher sets which is not supported by this API version",
+            STR_ARG(s->id)));
 }
 
 /* ---- the list ---- */
@@ -59,7 +61,8 @@ static void listing_end(void *arg)
 static bool listed(const struct listing *l, const struct silence *s)
 {
     const enum silence_state state = silence_state_at(s, l->now);
-    return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) && silence_has_matchers(s, &l->filters);
+    return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) &&
+           silence_has_matchers(s, &l->filters);
 }
 
 static void pick(struct listing *l)
@@ -154,11 +157,15 @@ static void set_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
     if (!q->ok) {
-        int status = q->err.code == ERR_NOT_FOUND ? 404 : q->err.code == ERR_UNAVAILABLE ? 503 : q->err.code == ERR_IO ? 500 : 400;
+        int status = q->err.code == ERR_NOT_FOUND     ? 404
+                     : q->err.code == ERR_UNAVAILABLE ? 503
+                     : q->err.code == ERR_IO          ? 500
+                                                      : 400;
         api_answer_failure(c, status, "Failed to create silence", err_text(&q->err));
         return;
     }
-    struct str body = arena_printf(c->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, q->id_out);
+    struct str body =
+        arena_printf(c->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, q->id_out);
     api_answer_json(c, 200, body);
 }
 
@@ -187,7 +194,8 @@ static void expire_done(struct api_ask *q)
     else if (q->err.code == ERR_NOT_FOUND)
         api_answer_no_silence(c);
     else
-        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, "Failed to expire silence", err_text(&q->err));
+        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
+                           "Failed to expire silence", err_text(&q->err));
 }
 
 void api_delete_silence(struct api_call *c)

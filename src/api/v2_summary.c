@@ -32,7 +32,8 @@
 /* ---- groups ---- */
 
 enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, STATES };
-static const char *const state_names[STATES] = { "active", "acknowledged", "silenced", "inhibited", "muted" };
+static const char *const state_names[STATES] = { "active", "acknowledged", "silenced", "inhibited",
+                                                 "muted" };
 
 struct sum_group {
     uint64_t id;
@@ -47,7 +48,7 @@ struct summary {
     struct listing l;
     void (*write)(struct summary *s, struct json_writer *w); /* the members of the answer */
     struct ack_index *acks;
-    bool acknowledged; /* they are shown */
+    bool acknowledged;           /* they are shown */
     struct str words[WORDS_MAX]; /* each is in a label or an annotation */
     size_t words_count;
     struct str by[BY_MAX];
@@ -66,16 +67,21 @@ static const struct ack *ack_of(const struct summary *s, const struct dispatch_a
     return firing ? ack_index_find(s->acks, row->alert, s->l.now) : NULL;
 }
 
-static enum state state_of(const struct summary *s, const struct dispatch_alert_row *row, const struct dispatch_group_row *group)
+static enum state state_of(const struct summary *s, const struct dispatch_alert_row *row,
+                           const struct dispatch_group_row *group)
 {
     if (row->silenced_by_count)
         return SILENCED;
-    return ack_of(s, row) ? ACKNOWLEDGED : row->inhibited ? INHIBITED : group && group->muted_by_count ? MUTED : ACTIVE;
+    return ack_of(s, row)                   ? ACKNOWLEDGED
+           : row->inhibited                 ? INHIBITED
+           : group && group->muted_by_count ? MUTED
+                                            : ACTIVE;
 }
 
 static bool shown(const struct summary *s, enum state state)
 {
-    const bool on[STATES] = { s->l.active, s->acknowledged, s->l.silenced, s->l.inhibited, s->l.muted };
+    const bool on[STATES] = { s->l.active, s->acknowledged, s->l.silenced, s->l.inhibited,
+                              s->l.muted };
     return on[state];
 }
 
@@ -138,11 +144,15 @@ static struct sum_group *group_of_route(struct summary *s, const struct dispatch
     struct str receiver = row->route->receiver;
     if (s->groups_count && s->groups[s->groups_count - 1].row == row)
         return &s->groups[s->groups_count - 1];
-    return new_group(s, (struct sum_group){ .id = listing_group_id(row->key, receiver), .labels = row->labels, .receiver = receiver, .row = row });
+    return new_group(s, (struct sum_group){ .id = listing_group_id(row->key, receiver),
+                                            .labels = row->labels,
+                                            .receiver = receiver,
+                                            .row = row });
 }
 
 /* known: id -> index + 1 */
-static struct sum_group *group_by_labels(struct summary *s, struct map64 *known, const struct alert *a, struct str receiver)
+static struct sum_group *group_by_labels(struct summary *s, struct map64 *known,
+                                         const struct alert *a, struct str receiver)
 {
     struct label *v = arena_alloc_array(s->l.arena, s->by_count, sizeof *v);
     for (size_t i = 0; i < s->by_count; i++)
@@ -162,7 +172,8 @@ static void sum_up(struct summary *s)
     uint8_t *seen = arena_alloc_array(s->l.arena, v->alerts_count, sizeof *seen);
     struct map64 known = { 0 };
     listing_prepare(&s->l);
-    for (size_t i = 0; i < 2 * v->groups_count; i++) { /* by labels an alert is taken once, so muted groups come last */
+    for (size_t i = 0; i < 2 * v->groups_count;
+         i++) { /* by labels an alert is taken once, so muted groups come last */
         const struct dispatch_group_row *row = &v->groups[i % v->groups_count];
         if ((s->custom && row->muted_by_count > 0) != (i >= v->groups_count))
             continue;
@@ -173,7 +184,9 @@ static void sum_up(struct summary *s)
             enum state state = state_of(s, &v->alerts[at], row);
             count_total(s, seen, at, state);
             if (shown(s, state))
-                group_add(s->custom ? group_by_labels(s, &known, v->alerts[at].alert, row->route->receiver) : group_of_route(s, row),
+                group_add(s->custom ? group_by_labels(s, &known, v->alerts[at].alert,
+                                                      row->route->receiver)
+                                    : group_of_route(s, row),
                           at, state);
         }
     }
@@ -197,7 +210,8 @@ struct tally { /* of one name */
     size_t present, distinct;
 };
 
-static void tally_pair(struct map *names, struct map64 *pairs, struct arena *a, const struct label *l)
+static void tally_pair(struct map *names, struct map64 *pairs, struct arena *a,
+                       const struct label *l)
 {
     struct tally *t = map_get(names, l->name);
     if (!t) {
@@ -216,7 +230,8 @@ static int by_name(const void *a, const void *b)
 }
 
 /* Writes those pairs that all have, and, if `varying` is named, how many values the others have. */
-static void write_shared(struct summary *s, const struct sum_group *g, bool annotations, const char *key, const char *varying)
+static void write_shared(struct summary *s, const struct sum_group *g, bool annotations,
+                         const char *key, const char *varying)
 {
     struct json_writer *w = &s->l.json;
     struct map names = { 0 };
@@ -226,7 +241,8 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < g->alerts_count; i++) {
         const struct alert *alert = s->l.view->alerts[g->alerts[i]].alert;
-        struct alert_walk walk = annotations ? alert_walk_annotations(alert) : alert_walk_labels(alert);
+        struct alert_walk walk =
+            annotations ? alert_walk_annotations(alert) : alert_walk_labels(alert);
         struct label l;
         while (alert_walk_next(&walk, &l))
             tally_pair(&names, &pairs, &a, &l);
@@ -237,7 +253,8 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
     qsort(v, n, sizeof *v, by_name);
     jw_key_object(w, str_c(key));
     for (size_t i = 0; i < n; i++)
-        if (v[i]->distinct == 1 && v[i]->present == g->alerts_count && (annotations || !labels_has(g->labels, v[i]->name)))
+        if (v[i]->distinct == 1 && v[i]->present == g->alerts_count &&
+            (annotations || !labels_has(g->labels, v[i]->name)))
             jw_kv(w, v[i]->name, v[i]->value);
     jw_object_end(w);
     if (varying) {
@@ -260,7 +277,8 @@ static void write_states(struct json_writer *w, const char *key, const size_t *s
     jw_object_end(w);
 }
 
-static void write_alerts(struct summary *s, const struct sum_group *g, const char *key, size_t limit)
+static void write_alerts(struct summary *s, const struct sum_group *g, const char *key,
+                         size_t limit)
 {
     jw_key_array(&s->l.json, str_c(key));
     for (size_t i = 0; i < g->alerts_count && i < limit; i++)
@@ -274,7 +292,8 @@ static void write_severities(struct summary *s, const struct sum_group *g)
     struct map seen = { 0 };
     jw_key_array(&s->l.json, STR("severities"));
     for (size_t i = 0; i < g->alerts_count && seen.count < SEVERITIES_MAX; i++) {
-        struct str value = alert_label_value(s->l.view->alerts[g->alerts[i]].alert, STR("severity"));
+        struct str value =
+            alert_label_value(s->l.view->alerts[g->alerts[i]].alert, STR("severity"));
         if (value.n && !map_get(&seen, value)) {
             map_put(&seen, value, s);
             jw_str(&s->l.json, value);
@@ -336,11 +355,13 @@ struct ack_tally {
 };
 struct ack_tallies {
     struct map by_id;
-    struct ack_tally **v; /* in order of first appearance, so that equal responses have equal ETags */
+    struct ack_tally *
+        *v; /* in order of first appearance, so that equal responses have equal ETags */
     size_t n, capacity;
 };
 
-static void tally_ack(struct summary *s, struct ack_tallies *tallies, const struct dispatch_alert_row *row)
+static void tally_ack(struct summary *s, struct ack_tallies *tallies,
+                      const struct dispatch_alert_row *row)
 {
     const struct ack *ack = ack_of(s, row);
     if (!ack)
@@ -381,7 +402,9 @@ static void write_acknowledged_by(struct summary *s, const struct sum_group *g, 
         const struct dispatch_alert_row *row = &s->l.view->alerts[g->alerts[i]];
         const struct ack *ack = ack_of(s, row);
         if (ack)
-            jw_kv(&s->l.json, arena_printf(s->l.arena, "%016llx", (unsigned long long)row->alert->fp), ack->silence->id);
+            jw_kv(&s->l.json,
+                  arena_printf(s->l.arena, "%016llx", (unsigned long long)row->alert->fp),
+                  ack->silence->id);
     }
     jw_object_end(&s->l.json);
 }
@@ -469,7 +492,9 @@ static void answer_alerts(struct summary *s, struct json_writer *w)
 
 static void answer_match(struct summary *s, struct json_writer *w)
 {
-    jw_kv_u64(w, STR("count"), s->totals[ACTIVE] + s->totals[ACKNOWLEDGED] + s->totals[INHIBITED] + s->totals[MUTED]);
+    jw_kv_u64(w, STR("count"),
+              s->totals[ACTIVE] + s->totals[ACKNOWLEDGED] + s->totals[INHIBITED] +
+                  s->totals[MUTED]);
     write_states(w, "states", s->totals);
     jw_kv_u64(w, STR("already"), s->totals[SILENCED]);
     jw_key_array(w, STR("groups"));
@@ -509,7 +534,8 @@ static void view_came(struct api_ask *q)
     api_ask(q->user, API_SILENCES, silences_came);
 }
 
-static void ask(struct api_call *c, struct summary *s, void (*write)(struct summary *s, struct json_writer *w))
+static void ask(struct api_call *c, struct summary *s,
+                void (*write)(struct summary *s, struct json_writer *w))
 {
     s->write = write;
     s->acknowledged = api_param_bool(c, STR("acknowledged"), true);
@@ -564,7 +590,8 @@ bool listing_param_id(struct api_call *c, struct str name, uint64_t *id)
 {
     struct str text = http_param_get(&c->params, name);
     return listing_parse_id(text, id) || text.n == 0 ||
-           api_answer_bad(c, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
+           api_answer_bad(
+               c, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
 }
 
 bool listing_param_limit(struct api_call *c, int64_t *limit)
@@ -600,7 +627,9 @@ void api_get_session(struct api_call *c)
 {
     struct json_writer w;
     struct str user = c->user, password;
-    if (!user.n && !http_basic_parse(c->req->arena, http_request_header(c->req, STR("Authorization")), &user, &password))
+    if (!user.n &&
+        !http_basic_parse(c->req->arena, http_request_header(c->req, STR("Authorization")), &user,
+                          &password))
         user = STR_EMPTY;
     api_body_begin(c, &w);
     jw_object(&w);

@@ -17,7 +17,8 @@
 
 #define ALERTS_MAX 3
 #define WAYS_MAX   32 /* of one alert */
-#define FORMER_MAX 32 /* integrations that were told of one alert, and that it does not go to any more */
+#define FORMER_MAX                                                                                 \
+    32 /* integrations that were told of one alert, and that it does not go to any more */
 
 struct attempt { /* at == 0: there was none */
     wall_ms at;
@@ -26,12 +27,12 @@ struct attempt { /* at == 0: there was none */
 };
 struct said { /* to one integration of one group: the newest of each sort */
     struct said *next;
-    struct str group, name; /* its key; "pager/webhook[0]" */
+    struct str group, name;    /* its key; "pager/webhook[0]" */
     const struct route *route; /* NULL: the alert does not go there any more */
     const struct api_logged *logged;
     bool no_resolved;
-    struct attempt last;                               /* delivered, with the alert or without */
-    struct attempt earlier;                            /* delivered before it began to fire, and not without it */
+    struct attempt last;    /* delivered, with the alert or without */
+    struct attempt earlier; /* delivered before it began to fire, and not without it */
     struct attempt told, cut, unknown, refused;        /* that it fires */
     struct attempt twin;                               /* the one before `told` */
     struct attempt end_told, end_unknown, end_refused; /* that it is over */
@@ -44,9 +45,10 @@ struct way {
 };
 struct subject {
     const struct dispatch_alert_row *row; /* NULL: no alert has the labels */
-    wall_ms starts, began;                /* as its sender says; when it came here, which may be after it came to other replicas */
-    wall_ms over;                         /* of the last one that had them; 0: it fires, or none is known */
-    wall_ms since;                        /* notifications before this are of an earlier time that it fired */
+    wall_ms starts,
+        began; /* as its sender says; when it came here, which may be after it came to other replicas */
+    wall_ms over;  /* of the last one that had them; 0: it fires, or none is known */
+    wall_ms since; /* notifications before this are of an earlier time that it fired */
     bool ran_out;
     bool unlisted; /* it may have been in a notification of a group that it does not go to now */
     fingerprint fp;
@@ -54,8 +56,8 @@ struct subject {
     size_t former_count;
     struct history_event was_muted;
     struct labels labels;
-    struct str rule;  /* what holds it up there, in words */
-    struct str muted; /* by silences and inhibitions now, in words */
+    struct str rule;         /* what holds it up there, in words */
+    struct str muted;        /* by silences and inhibitions now, in words */
     struct str acknowledged; /* see describe_ack() */
     struct way *ways;
     size_t ways_count;
@@ -86,8 +88,8 @@ static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fi
 
 static void write_silence(struct buf *text, const struct silence *s)
 {
-    buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "", STR_ARG(s->id), STR_ARG(s->created_by),
-               STR_ARG(s->comment));
+    buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "",
+               STR_ARG(s->id), STR_ARG(s->created_by), STR_ARG(s->comment));
     say_time(text, "", wire_time_to_ms(s->ends_at));
 }
 
@@ -99,7 +101,8 @@ static struct str describe_ack(struct why *w, const struct ack_index *acks, cons
         return STR_EMPTY;
 
     struct buf text = { 0 };
-    buf_printf(&text, "by %.*s (%.*s)", STR_ARG(ack->silence->created_by), STR_ARG(ack->silence->id));
+    buf_printf(&text, "by %.*s (%.*s)", STR_ARG(ack->silence->created_by),
+               STR_ARG(ack->silence->id));
     if (ack->silence->comment.n)
         buf_printf(&text, ", \"%.*s\"", STR_ARG(ack->silence->comment));
     say_time(&text, ", until it resolves or until ", wire_time_to_ms(ack->expires_at));
@@ -111,7 +114,8 @@ static bool would_inhibit(const struct inhibit_rule *r, struct labels source, st
     for (size_t i = 0; i < r->equal_count; i++)
         if (!str_eq(labels_get(source, r->equal[i]), labels_get(target, r->equal[i])))
             return false;
-    return matchers_match(&r->source, source) && !(matchers_match(&r->source, target) && matchers_match(&r->target, source));
+    return matchers_match(&r->source, source) &&
+           !(matchers_match(&r->source, target) && matchers_match(&r->target, source));
 }
 
 /* The inhibitor knows only of alerts that are there. */
@@ -125,7 +129,8 @@ static const struct dispatch_alert_row *source_for(struct why *w, struct labels 
         for (size_t i = 0; i < w->l.view->alerts_count; i++) {
             const struct dispatch_alert_row *row = &w->l.view->alerts[i];
             arena_reset(&w->l.labels);
-            if (wire_time_cmp(row->ends_at, w->l.now) > 0 && would_inhibit(&rule, alert_labels(row->alert, &w->l.labels), target))
+            if (wire_time_cmp(row->ends_at, w->l.now) > 0 &&
+                would_inhibit(&rule, alert_labels(row->alert, &w->l.labels), target))
                 return row;
         }
     }
@@ -136,10 +141,13 @@ static struct str muting(struct why *w, const struct subject *s)
 {
     struct buf text = { 0 };
     for (size_t i = 0; i < w->silences->n; i++)
-        if (silence_state_at(w->silences->v[i], w->l.now) == SILENCE_ACTIVE && silence_matches(w->silences->v[i], s->labels))
+        if (silence_state_at(w->silences->v[i], w->l.now) == SILENCE_ACTIVE &&
+            silence_matches(w->silences->v[i], s->labels))
             write_silence(&text, w->silences->v[i]);
     bool inhibited = s->row && s->row->inhibited;
-    const struct dispatch_alert_row *source = inhibited ? row_of(w->l.view, s->row->inhibited_by) : s->row ? NULL : source_for(w, s->labels);
+    const struct dispatch_alert_row *source = inhibited ? row_of(w->l.view, s->row->inhibited_by)
+                                              : s->row  ? NULL
+                                                        : source_for(w, s->labels);
     if (inhibited || source)
         buf_printf(&text, "%san inhibition rule", text.n ? ", " : "");
     if (source) {
@@ -150,7 +158,8 @@ static struct str muting(struct why *w, const struct subject *s)
     return arena_str_take(w->l.arena, &text);
 }
 
-static const struct notify_window *window_at(const struct notify_window *windows, size_t n, struct wire_time t)
+static const struct notify_window *window_at(const struct notify_window *windows, size_t n,
+                                             struct wire_time t)
 {
     for (size_t i = 0; i < n; i++)
         for (size_t k = 0; k < windows[i].n; k++)
@@ -167,7 +176,8 @@ static struct str closing(struct why *w, const struct route *r)
         buf_printf(&text, "muted during the time interval %.*s", STR_ARG(mute->name));
     else if (!window_at(r->active, r->active_count, w->l.now))
         for (size_t i = 0; i < r->active_count; i++)
-            buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ", STR_ARG(r->active[i].name));
+            buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ",
+                       STR_ARG(r->active[i].name));
     return arena_str_take(w->l.arena, &text);
 }
 
@@ -178,8 +188,10 @@ static void find_subjects(const struct api_call *c, struct why *w)
     const struct dispatch_view *v = w->l.view;
     for (size_t i = 0; i < v->alerts_count; i++) {
         const struct dispatch_alert_row *row = &v->alerts[i];
-        if ((!w->wanted || w->wanted == row->alert->fp) && listing_concerns(&w->l, row) && w->matching++ < ALERTS_MAX)
-            w->subjects[w->subjects_count++] = (struct subject){ .row = row, .labels = alert_labels(row->alert, w->l.arena) };
+        if ((!w->wanted || w->wanted == row->alert->fp) && listing_concerns(&w->l, row) &&
+            w->matching++ < ALERTS_MAX)
+            w->subjects[w->subjects_count++] =
+                (struct subject){ .row = row, .labels = alert_labels(row->alert, w->l.arena) };
     }
     if (w->subjects_count)
         return;
@@ -188,7 +200,8 @@ static void find_subjects(const struct api_call *c, struct why *w)
         w->wanted = labels_fingerprint(rule.labels);
     if (rule.holds && w->wanted != labels_fingerprint(rule.labels))
         rule = (struct why_rule){ .labels = listing_filter_labels(&w->l) };
-    w->subjects[w->subjects_count++] = (struct subject){ .labels = rule.labels, .rule = rule.words };
+    w->subjects[w->subjects_count++] =
+        (struct subject){ .labels = rule.labels, .rule = rule.words };
 }
 
 static void add_said(struct subject *s, struct said *t)
@@ -202,17 +215,25 @@ static void way_init(struct why *w, struct way *way, const struct route *route, 
     const struct notify_receiver *r = &w->l.view->receivers->v[route->receiver_index];
     struct arena *a = w->l.arena;
     struct buf key = { 0 };
-    way->ask = (struct api_way){ .alert = labels_nflog_hash(ls), .route = route, .group = route_group_labels(a, route, ls),
-                                 .logged = arena_alloc_array(a, r->n, sizeof(struct api_logged)), .logged_count = r->n };
+    way->ask = (struct api_way){ .alert = labels_nflog_hash(ls),
+                                 .route = route,
+                                 .group = route_group_labels(a, route, ls),
+                                 .logged = arena_alloc_array(a, r->n, sizeof(struct api_logged)),
+                                 .logged_count = r->n };
     route_group_key_write(&key, route, way->ask.group);
     way->key = arena_str_take(w->l.arena, &key);
     way->closed = closing(w, route);
     way->said = arena_alloc_array(a, r->n, sizeof *way->said);
     for (size_t i = 0; i < r->n; i++) {
-        nflog_key_write(&key, way->key, &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
+        nflog_key_write(&key, way->key,
+                        &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
         way->ask.logged[i].key = arena_str_take(w->l.arena, &key);
-        way->said[i] = (struct said){ .group = way->key, .name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx),
-                                      .route = route, .logged = &way->ask.logged[i], .no_resolved = !r->v[i].send_resolved };
+        way->said[i] = (struct said){ .group = way->key,
+                                      .name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name),
+                                                           r->v[i].name, r->v[i].idx),
+                                      .route = route,
+                                      .logged = &way->ask.logged[i],
+                                      .no_resolved = !r->v[i].send_resolved };
     }
 }
 
@@ -236,18 +257,24 @@ static void find_ways(struct why *w, struct subject *s)
 
 static struct history_event kept_event(struct why *w, const struct history_event *e)
 {
-    return (struct history_event){ .at = e->at, .count = e->count, .resolved = e->resolved, .cut = e->cut,
-                                   .text = arena_str(w->l.arena, e->text), .node = arena_str(w->l.arena, e->node) };
+    return (struct history_event){ .at = e->at,
+                                   .count = e->count,
+                                   .resolved = e->resolved,
+                                   .cut = e->cut,
+                                   .text = arena_str(w->l.arena, e->text),
+                                   .node = arena_str(w->l.arena, e->node) };
 }
 
 /* The last alert that had the labels and is over. That one ran out is in the history only after the next flush of its group. */
 static void take_if_meant(struct why *w, struct subject *s, const struct history_event *e)
 {
-    if (!matchers_match_bounded(&w->l.filters, e->labels, 1) || (w->wanted && w->wanted != labels_fingerprint(e->labels)))
+    if (!matchers_match_bounded(&w->l.filters, e->labels, 1) ||
+        (w->wanted && w->wanted != labels_fingerprint(e->labels)))
         return;
     const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e->labels));
     s->ran_out = e->kind != HISTORY_RESOLVED || e->text.n;
-    s->over = e->kind == HISTORY_RESOLVED ? history_happened_at(e) : wire_time_to_ms(row ? row->ends_at : w->l.now);
+    s->over = e->kind == HISTORY_RESOLVED ? history_happened_at(e)
+                                          : wire_time_to_ms(row ? row->ends_at : w->l.now);
     s->labels = labels_copy(w->l.arena, e->labels);
 }
 
@@ -256,7 +283,8 @@ static void read_lives(struct why *w, struct history_view *history)
 {
     struct history_event e;
     for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
-        for (struct subject *s = w->subjects; e.labels.n && s < w->subjects + w->subjects_count; s++) {
+        for (struct subject *s = w->subjects; e.labels.n && s < w->subjects + w->subjects_count;
+             s++) {
             if (!s->row && !s->over)
                 take_if_meant(w, s, &e);
             if (!labels_eq(e.labels, s->labels))
@@ -266,7 +294,8 @@ static void read_lives(struct why *w, struct history_view *history)
                 s->since = s->starts = history_happened_at(&e);
             } else if (e.kind == HISTORY_MUTED && !s->began) {
                 s->was_muted = kept_event(w, &e);
-            } else if (e.kind == HISTORY_RESOLVED && s->began && history_happened_at(&e) > s->since) {
+            } else if (e.kind == HISTORY_RESOLVED && s->began &&
+                       history_happened_at(&e) > s->since) {
                 s->since = history_happened_at(&e);
             }
         }
@@ -275,7 +304,8 @@ static void read_lives(struct why *w, struct history_view *history)
 /* ---- the history: what was said ---- */
 
 /* What other replicas did is not quite in the order of time. */
-static void keep_newest(struct why *w, struct attempt *a, const struct history_event *e, enum history_part part)
+static void keep_newest(struct why *w, struct attempt *a, const struct history_event *e,
+                        enum history_part part)
 {
     if (e->at > a->at)
         *a = (struct attempt){ e->at, kept_event(w, e), part };
@@ -287,13 +317,16 @@ static bool begun_after_end(const struct subject *s, const struct history_event 
 }
 
 /* Of a notification from before the alert began here: it came to other replicas first, or was over only between two flushes. */
-static bool still_stands(const struct subject *s, const struct said *t, const struct history_event *e)
+static bool still_stands(const struct subject *s, const struct said *t,
+                         const struct history_event *e)
 {
-    return s->row && t->route && t->logged->has_alert && e->at > t->logged->at - t->route->group_interval_ms;
+    return s->row && t->route && t->logged->has_alert &&
+           e->at > t->logged->at - t->route->group_interval_ms;
 }
 
 /* Where an attempt belongs; NULL: it says nothing of the alert. */
-static struct attempt *sort_of(const struct subject *s, struct said *t, const struct history_event *e, enum history_part part)
+static struct attempt *sort_of(const struct subject *s, struct said *t,
+                               const struct history_event *e, enum history_part part)
 {
     bool sent = e->kind == HISTORY_SENT;
     if (e->at < s->since && !(sent && still_stands(s, t, e)))
@@ -317,7 +350,8 @@ static struct attempt *sort_of(const struct subject *s, struct said *t, const st
     return NULL;
 }
 
-static void hear(struct why *w, const struct subject *s, struct said *t, const struct history_event *e, enum history_part part)
+static void hear(struct why *w, const struct subject *s, struct said *t,
+                 const struct history_event *e, enum history_part part)
 {
     struct attempt *a = sort_of(s, t, e, part);
     if (a == &t->told)
@@ -350,11 +384,14 @@ static void hear_notification(struct why *w, struct subject *s, const struct his
     if (placed || part == HISTORY_PART_NONE || e->at < s->since)
         return;
     if (part == HISTORY_PART_UNKNOWN || s->former_count == FORMER_MAX) {
-        s->unlisted = s->unlisted || (e->kind == HISTORY_SENT && !begun_after_end(s, e) && fits_group(w, s, e));
+        s->unlisted = s->unlisted ||
+                      (e->kind == HISTORY_SENT && !begun_after_end(s, e) && fits_group(w, s, e));
         return;
     }
     struct said *t = ARENA_NEW(w->l.arena, struct said);
-    *t = (struct said){ .group = arena_str(w->l.arena, e->group), .name = arena_str(w->l.arena, e->receiver), .logged = &not_logged };
+    *t = (struct said){ .group = arena_str(w->l.arena, e->group),
+                        .name = arena_str(w->l.arena, e->receiver),
+                        .logged = &not_logged };
     add_said(s, t);
     s->former_count++;
     hear(w, s, t, e, part);
@@ -364,14 +401,22 @@ static void read_notifications(struct why *w, struct history_view *history)
 {
     struct history_event e;
     for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
-        for (size_t i = 0; (e.kind == HISTORY_SENT || e.kind == HISTORY_REFUSED) && i < w->subjects_count; i++)
+        for (size_t i = 0;
+             (e.kind == HISTORY_SENT || e.kind == HISTORY_REFUSED) && i < w->subjects_count; i++)
             hear_notification(w, &w->subjects[i], &e);
 }
 
 /* ---- the verdict ---- */
 
 enum outcome { STOPS, PASSES, OPEN };
-enum fate { NOT_REACHED, TOLD, UNKNOWN, CUT, TOLD_EARLIER, NOT_TOLD }; /* in the order in which they are said */
+enum fate {
+    NOT_REACHED,
+    TOLD,
+    UNKNOWN,
+    CUT,
+    TOLD_EARLIER,
+    NOT_TOLD
+}; /* in the order in which they are said */
 
 static const struct {
     const char *words;
@@ -379,7 +424,9 @@ static const struct {
 } fates[] = {
     [NOT_REACHED] = { "was not reached", STOPS },
     [TOLD] = { "was told", PASSES },
-    [UNKNOWN] = { "heard of its group, but whether of this alert is not known: the history does not list them all", OPEN },
+    [UNKNOWN] = { "heard of its group, but whether of this alert is not known: the history does "
+                  "not list them all",
+                  OPEN },
     [CUT] = { "was not told: max_alerts cut it from the notification", STOPS },
     [TOLD_EARLIER] = { "was not told anew: the last that it had heard was that it fires", OPEN },
     [NOT_TOLD] = { "was not told", OPEN },
@@ -393,7 +440,8 @@ static bool is_logged(const struct subject *s, const struct said *t)
 /* The notification log also has the alerts that were cut. */
 static bool was_told(const struct subject *s, const struct said *t)
 {
-    return t->told.at || (is_logged(s, t) && (!t->last.event.cut || t->last.part == HISTORY_PART_FIRING));
+    return t->told.at ||
+           (is_logged(s, t) && (!t->last.event.cut || t->last.part == HISTORY_PART_FIRING));
 }
 
 static enum fate fate_of(const struct subject *s, const struct said *t)
@@ -408,7 +456,9 @@ static enum fate fate_of(const struct subject *s, const struct said *t)
         return CUT;
     if (s->row && t->route)
         return NOT_TOLD;
-    return t->refused.at ? NOT_REACHED : t->earlier.part == HISTORY_PART_FIRING ? TOLD_EARLIER : NOT_TOLD;
+    return t->refused.at                            ? NOT_REACHED
+           : t->earlier.part == HISTORY_PART_FIRING ? TOLD_EARLIER
+                                                    : NOT_TOLD;
 }
 
 /* The event of a delivered notification has a text only if one of its templates failed to render. */
@@ -431,7 +481,8 @@ static enum outcome say_end(const struct said *t, struct buf *text)
         buf_printf(text, "its end was not delivered: %.*s", STR_ARG(t->end_refused.event.text));
         return STOPS;
     } else {
-        buf_c(text, t->no_resolved ? "its end is not sent (send_resolved: false)" : "no notification of its end is known");
+        buf_c(text, t->no_resolved ? "its end is not sent (send_resolved: false)"
+                                   : "no notification of its end is known");
     }
     return OPEN;
 }
@@ -441,7 +492,8 @@ static bool end_matters(const struct subject *s, const struct said *t)
     return !s->row && (was_told(s, t) || t->end_told.at || t->end_refused.at);
 }
 
-static void say_fate(const struct subject *s, const struct said *t, enum fate fate, struct buf *text)
+static void say_fate(const struct subject *s, const struct said *t, enum fate fate,
+                     struct buf *text)
 {
     buf_printf(text, "%.*s %s", STR_ARG(t->name), fates[fate].words);
     if (!s->row && (fate == TOLD || fate == NOT_TOLD))
@@ -449,7 +501,8 @@ static void say_fate(const struct subject *s, const struct said *t, enum fate fa
     if (!t->route)
         buf_c(text, " (by a route that it does not take now)");
     if (fate == NOT_REACHED)
-        buf_printf(text, ": %.*s%s", STR_ARG(t->refused.event.text), was_told(s, t) ? "; it was told of this alert before" : "");
+        buf_printf(text, ": %.*s%s", STR_ARG(t->refused.event.text),
+                   was_told(s, t) ? "; it was told of this alert before" : "");
     if (fate == TOLD)
         say_template_error(text, &t->told);
     if (end_matters(s, t)) {
@@ -467,7 +520,8 @@ static void say_what_held_back(const struct subject *s, struct buf *text)
     for (const struct way *way = s->ways; way < s->ways + s->ways_count; way++)
         if (way->ask.logged_count && !way->closed.n) {
             open = true;
-            brief = brief && (lasted < way->ask.route->group_wait_ms || lasted < way->ask.route->group_interval_ms);
+            brief = brief && (lasted < way->ask.route->group_wait_ms ||
+                              lasted < way->ask.route->group_interval_ms);
         }
     if (open && s->row && s->was_muted.at)
         buf_printf(text, "It was muted %.*s. ", STR_ARG(s->was_muted.text));
@@ -485,7 +539,8 @@ static void say_attempts(const struct subject *s, struct buf *text)
                 say_fate(s, t, fate, text);
     if (text->n > before)
         return;
-    buf_printf(text, "Nobody %s told%s. ", s->unlisted ? "is known to have been" : "was", s->row ? "" : " while it fired");
+    buf_printf(text, "Nobody %s told%s. ", s->unlisted ? "is known to have been" : "was",
+               s->row ? "" : " while it fired");
     if (!s->unlisted)
         say_what_held_back(s, text);
 }
@@ -499,18 +554,23 @@ static bool is_known(const struct subject *s)
     return s->row || s->over;
 }
 
-static void say_what_holds_back(struct why *w, const struct subject *s, const struct way *way, struct buf *text)
+static void say_what_holds_back(struct why *w, const struct subject *s, const struct way *way,
+                                struct buf *text)
 {
     struct str receiver = way->ask.route->receiver;
     bool waits = false;
     for (size_t i = 0; i < way->ask.logged_count; i++)
-        waits |= s->row && !way->ask.logged[i].has_alert && fate_of(s, &way->said[i]) != NOT_REACHED;
+        waits |=
+            s->row && !way->ask.logged[i].has_alert && fate_of(s, &way->said[i]) != NOT_REACHED;
     if (way->ask.logged_count == 0) {
         buf_printf(text, "The receiver %.*s has no integration. ", STR_ARG(receiver));
     } else if (way->closed.n) {
         buf_printf(text, "The route to %.*s is %.*s. ", STR_ARG(receiver), STR_ARG(way->closed));
     } else if (waits && way->ask.next_flush <= wire_time_to_ms(w->l.now)) {
-        buf_printf(text, "Its group for %.*s is due, and waits for the cluster or for the receiver's answer. ", STR_ARG(receiver));
+        buf_printf(
+            text,
+            "Its group for %.*s is due, and waits for the cluster or for the receiver's answer. ",
+            STR_ARG(receiver));
     } else if (waits) {
         buf_printf(text, "Its group for %.*s waits for its time", STR_ARG(receiver));
         say_time(text, ", ", way->ask.next_flush);
@@ -541,11 +601,15 @@ static void say_answer(struct why *w, const struct subject *s, struct buf *text)
     else if (!is_known(s))
         buf_c(text, "No such alert fires; this is the way that one with these labels would take. ");
     else if (!s->row)
-        buf_c(text, "It does not fire, and this replica has no record of when it did; another may have. ");
+        buf_c(
+            text,
+            "It does not fire, and this replica has no record of when it did; another may have. ");
     if (is_known(s))
         say_attempts(s, text);
     if (s->acknowledged.n)
-        buf_printf(text, "The alert is acknowledged %.*s. Its group is not repeated while all of its firing alerts are acknowledged. ",
+        buf_printf(text,
+                   "The alert is acknowledged %.*s. Its group is not repeated while all of its "
+                   "firing alerts are acknowledged. ",
                    STR_ARG(s->acknowledged));
     if (s->rule.n)
         buf_printf(text, "Its rule %.*s. ", STR_ARG(s->rule));
@@ -557,7 +621,8 @@ static void say_answer(struct why *w, const struct subject *s, struct buf *text)
 
 /* ---- the steps in words ---- */
 
-static void step_begin(struct json_writer *w, const char *name, enum outcome outcome, struct buf *text)
+static void step_begin(struct json_writer *w, const char *name, enum outcome outcome,
+                       struct buf *text)
 {
     jw_object(w);
     jw_kv(w, STR("step"), str_c(name));
@@ -585,11 +650,13 @@ static void say_event(struct buf *text, const char *before, const struct history
 
 static bool was_told_twice(const struct said *t)
 {
-    return t->route && t->twin.at && !str_eq(t->twin.event.node, t->told.event.node) && t->twin.event.count == t->told.event.count &&
+    return t->route && t->twin.at && !str_eq(t->twin.event.node, t->told.event.node) &&
+           t->twin.event.count == t->told.event.count &&
            t->told.at - t->twin.at < t->route->group_interval_ms;
 }
 
-static void write_told(const struct subject *s, const struct said *t, struct json_writer *out, struct buf *text)
+static void write_told(const struct subject *s, const struct said *t, struct json_writer *out,
+                       struct buf *text)
 {
     enum fate fate = fate_of(s, t);
     buf_printf(text, "%.*s: ", STR_ARG(t->name));
@@ -627,7 +694,8 @@ static void write_told(const struct subject *s, const struct said *t, struct jso
     }
 }
 
-static void write_way(struct why *w, const struct subject *s, const struct way *way, struct json_writer *out, struct buf *text)
+static void write_way(struct why *w, const struct subject *s, const struct way *way,
+                      struct json_writer *out, struct buf *text)
 {
     const struct route *r = way->ask.route;
     buf_printf(text, "%.*s -> %.*s", STR_ARG(r->key), STR_ARG(r->receiver));
@@ -648,7 +716,9 @@ static void write_way(struct why *w, const struct subject *s, const struct way *
     buf_c(text, ", repeated after ");
     duration_write(text, r->repeat_interval_ms);
     if (s->row && way->ask.next_flush)
-        say_time(text, way->ask.next_flush > wire_time_to_ms(w->l.now) ? "; next look " : "; due since ", way->ask.next_flush);
+        say_time(text,
+                 way->ask.next_flush > wire_time_to_ms(w->l.now) ? "; next look " : "; due since ",
+                 way->ask.next_flush);
     step(out, "group", PASSES, text);
     for (size_t i = 0; is_known(s) && i < way->ask.logged_count; i++)
         write_told(s, &way->said[i], out, text);
@@ -665,11 +735,13 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     jw_key_array(out, STR("steps"));
     if (s->row) {
         bool ahead = wire_time_cmp(s->row->alert->starts_at, w->l.now) > 0;
-        say_time(&text, ahead ? "though its sender says that it begins only " : "since ", wire_time_to_ms(s->row->alert->starts_at));
+        say_time(&text, ahead ? "though its sender says that it begins only " : "since ",
+                 wire_time_to_ms(s->row->alert->starts_at));
         say_time(&text, ", last heard of ", wire_time_to_ms(s->row->updated_at));
         if (s->row->held && wire_time_cmp(s->row->ends_at, w->l.now) <= 0) {
             say_time(&text, "; it ran out ", wire_time_to_ms(s->row->ends_at));
-            buf_c(&text, ", but this replica was away, so its sender has resolve_timeout to repeat it");
+            buf_c(&text,
+                  ", but this replica was away, so its sender has resolve_timeout to repeat it");
         }
         step(out, "fires", PASSES, &text);
     } else if (s->over && s->began) {
@@ -700,7 +772,8 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
             write_told(s, t, out, &text);
         }
     if (w->matching > ALERTS_MAX && s == &w->subjects[ALERTS_MAX - 1]) {
-        buf_printf(&text, "%zu alerts match, and these are %d of them: name more labels", w->matching, ALERTS_MAX);
+        buf_printf(&text, "%zu alerts match, and these are %d of them: name more labels",
+                   w->matching, ALERTS_MAX);
         step(out, "more", OPEN, &text);
     }
     jw_array_end(out);

@@ -28,7 +28,8 @@ static bool take(struct search *s, enum nearness nearness, struct labels ls)
     struct alert_spec made = { .labels = ls }, sent;
     if (nearness <= s->nearness)
         return false;
-    bool dropped = !forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count, external, &s->l->labels, &made, 1, &sent);
+    bool dropped = !forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
+                                    external, &s->l->labels, &made, 1, &sent);
     if (dropped)
         forward_relabel(NULL, 0, external, &s->l->labels, &made, 1, &sent);
     if (!matchers_match_bounded(&s->l->filters, sent.labels, 1))
@@ -69,7 +70,9 @@ static void on_rule(void *arg, const struct rule_view *r)
     if (!r->is_alert || !str_eq(r->name, labels_get(s->asked, STR("alertname"))))
         return;
     if (take(s, r->last_error.n ? FAILS : QUIET, labels_if_it_held(s, r))) {
-        buf_c(&s->words, r->last_error.n ? "fails: " : r->evaluated_at == RULE_NEVER ? "was not evaluated yet" : "does not hold for it now");
+        buf_c(&s->words, r->last_error.n                 ? "fails: "
+                         : r->evaluated_at == RULE_NEVER ? "was not evaluated yet"
+                                                         : "does not hold for it now");
         buf_str(&s->words, r->last_error);
     }
     for (size_t i = 0; !r->last_error.n && i < r->alerts_count; i++, arena_reset(&s->l->labels))
@@ -80,11 +83,13 @@ static void on_rule(void *arg, const struct rule_view *r)
 struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
 {
     struct search s = { .l = l, .asked = listing_filter_labels(l) };
-    struct rule_list *groups = c->v1 && c->v1->rules && l->config ? c->v1->rules(c->v1->rules_arg) : NULL;
+    struct rule_list *groups =
+        c->v1 && c->v1->rules && l->config ? c->v1->rules(c->v1->rules_arg) : NULL;
     for (size_t i = 0; groups && i < groups->n; i++)
         rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &s, .rule = on_rule });
     rule_list_release(groups);
     if (s.dropped)
         buf_c(&s.words, "; alert_relabel_configs drop such an alert");
-    return (struct why_rule){ s.nearness == NO_RULE ? s.asked : s.labels, arena_str_take(l->arena, &s.words), s.nearness == HOLDS };
+    return (struct why_rule){ s.nearness == NO_RULE ? s.asked : s.labels,
+                              arena_str_take(l->arena, &s.words), s.nearness == HOLDS };
 }

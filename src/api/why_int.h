@@ -5,9 +5,11 @@
 #include "api/listing_int.h"
 
 struct why_rule {
-    struct labels labels; /* as they would come to the alert half; without a rule, those that the filter spells */
-    struct str words;     /* "holds since ...", "fails: ..."; empty: no rule of that name makes such an alert */
-    bool holds;           /* the labels are those of an alert that the rule has */
+    struct labels
+        labels; /* as they would come to the alert half; without a rule, those that the filter spells */
+    struct str
+        words; /* "holds since ...", "fails: ..."; empty: no rule of that name makes such an alert */
+    bool holds; /* the labels are those of an alert that the rule has */
 };
 
 /* Of the rules that have the filter's alertname, the one that comes nearest to an alert that matches. In the request's arena. */

@@ -40,9 +40,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define DRAIN_MS           5000
-#define CONFIG_FILE_MAX    ((size_t)16 << 20)
-#define LISTENERS_MAX      64
+#define DRAIN_MS        5000
+#define CONFIG_FILE_MAX ((size_t)16 << 20)
+#define LISTENERS_MAX   64
 
 struct app_stats {
     struct gauge build_info;
@@ -51,7 +51,8 @@ struct app_stats {
 struct app {
     struct options options;  /* The command line, with the data directories chosen at startup. */
     const struct options *o; /* Points to `options`. */
-    struct str config_names; /* The paths of the configuration files, separated by commas, for messages. */
+    struct str
+        config_names; /* The paths of the configuration files, separated by commas, for messages. */
     struct process process;
     struct signals *signals;
     struct arena arena; /* texts that live as long as the process */
@@ -80,12 +81,14 @@ struct app {
 
 void app_version_block(struct buf *out, struct str name, const char *commit)
 {
-    buf_printf(out, "%.*s, version %s (branch: HEAD, revision: %s)\n", STR_ARG(name), TOCSIN_VERSION, commit);
+    buf_printf(out, "%.*s, version %s (branch: HEAD, revision: %s)\n", STR_ARG(name),
+               TOCSIN_VERSION, commit);
     buf_printf(out, "  %-18s %s\n", "build user:", "");
     buf_printf(out, "  %-18s %s\n", "build date:", "");
     buf_printf(out, "  %-18s %s\n", "go version:", "none (C11, " __VERSION__ ")");
     buf_printf(out, "  %-18s %s\n", "platform:", "linux/" VERSION_ARCH);
-    buf_printf(out, "  %-18s %s\n", "tags:", "alertmanager " VERSION_OF_ALERTMANAGER ", prometheus " VERSION_OF_PROMETHEUS);
+    buf_printf(out, "  %-18s %s\n", "tags:",
+               "alertmanager " VERSION_OF_ALERTMANAGER ", prometheus " VERSION_OF_PROMETHEUS);
     if (page_assets_count == 0)
         buf_printf(out, "  %-18s %s\n", "pages:", "none (they need npm and esbuild)");
 }
@@ -113,8 +116,9 @@ static struct str join_paths(struct arena *arena, struct str_list paths)
 static void warn_of_finding(void *arg, const struct config_finding *finding)
 {
     (void)arg;
-    log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file), LOG_INT("line", finding->line),
-             LOG_STR("field", finding->field), LOG_STR("err", finding->message));
+    log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file),
+             LOG_INT("line", finding->line), LOG_STR("field", finding->field),
+             LOG_STR("err", finding->message));
 }
 
 /* Appends a line with the file, line number and field of the error, if the loader found them. */
@@ -139,17 +143,20 @@ static bool read_config(struct app *a, struct config **c, struct buf *place, str
     for (size_t i = 0; i < files->n; i++) {
         struct buf text = { 0 };
         ok = ok && fs_read_file(fs_posix(), files->v[i], CONFIG_FILE_MAX, &text, err);
-        inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text), ARENA_NEW(&arena, struct notices) };
+        inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text),
+                                           ARENA_NEW(&arena, struct notices) };
         notices_init(inputs[i].notices);
     }
 
-    const struct config_options options = { .matcher_mode = features_matcher_mode(&a->process.features),
-                                            .fs = fs_posix(),
-                                            .local_zone = zones_get(STR("Local")),
-                                            .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
-                                            .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
-                                            .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
-                                            .environment = env_get };
+    const struct config_options options = {
+        .matcher_mode = features_matcher_mode(&a->process.features),
+        .fs = fs_posix(),
+        .local_zone = zones_get(STR("Local")),
+        .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
+        .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
+        .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
+        .environment = env_get
+    };
     ok = ok && config_load_files(inputs, files->n, &options, c, err);
     if (ok && a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) {
         config_release(*c);
@@ -181,7 +188,8 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
         if (!a->has_alerts && err->code == ERR_INVALID)
             err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
         if (!a->has_alerts)
-            err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->config_names).text);
+            err_wrap(err, "couldn't load configuration (--config.file=%s)",
+                     bind_quote(a->config_names).text);
         err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&place)));
         buf_deinit(&place);
         return false;
@@ -194,7 +202,8 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
     config_release(*c);
     bool of_alerts = alerts != a->has_alerts;
     return err_set(err, ERR_INVALID, "what runs is fixed at start: this file would %s the %s half",
-                   (of_alerts ? alerts : prometheus) ? "add" : "remove", of_alerts ? "alert" : "Prometheus");
+                   (of_alerts ? alerts : prometheus) ? "add" : "remove",
+                   of_alerts ? "alert" : "Prometheus");
 }
 
 static const struct config *running_config(void *arg)
@@ -220,8 +229,10 @@ static void from_mesh(void *arg, struct str key, struct str bytes)
 
 static bool start_alert_half(struct app *a, struct err *err)
 {
-    const struct mesh_thread_options mesh = { .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
-                                              .other = from_mesh, .arg = a };
+    const struct mesh_thread_options mesh = { .fatal = request_failed_end,
+                                              .other_keys = prometheus_half_mesh_keys,
+                                              .other = from_mesh,
+                                              .arg = a };
     if (!alert_half_start(&a->process, &mesh, &a->alerts, err))
         return false;
     a->process.alerts.ask = alert_half_ask;
@@ -233,8 +244,11 @@ static bool start_alert_half(struct app *a, struct err *err)
 
 static bool start_prometheus_half(struct app *a, const struct config *c, struct err *err)
 {
-    const struct prometheus_half_options options = { .process = &a->process, .config = c, .route_prefix = a->web.prefix,
-                                                     .started = a->api.backend.started, .replay = &a->replay };
+    const struct prometheus_half_options options = { .process = &a->process,
+                                                     .config = c,
+                                                     .route_prefix = a->web.prefix,
+                                                     .started = a->api.backend.started,
+                                                     .replay = &a->replay };
     if (!prometheus_half_start(&options, &a->prometheus, err))
         return false;
     a->web.v1 = prometheus_half_api(a->prometheus);
@@ -301,12 +315,18 @@ static bool bind_listeners(struct app *a, struct err *err)
     struct buf shown = { 0 };
     go_duration_write(&shown, timeout_ns);
     const struct http_server_config config = {
-        .listeners = listeners, .listeners_count = n,
+        .listeners = listeners,
+        .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
-                                           ? (unsigned)a->o->web_max_connections : 0 },
-        .hooks = web_access_hooks(a->access), .handle = web_access_serve, .arg = &a->web, .vital = is_vital,
-        .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n", STR_ARG(buf_view(&shown))),
+                                           ? (unsigned)a->o->web_max_connections
+                                           : 0 },
+        .hooks = web_access_hooks(a->access),
+        .handle = web_access_serve,
+        .arg = &a->web,
+        .vital = is_vital,
+        .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n",
+                                     STR_ARG(buf_view(&shown))),
     };
     buf_deinit(&shown);
     a->server = http_server_new(&config, err);
@@ -330,15 +350,22 @@ static bool external_url(struct app *a, struct err *err)
     struct http_url u;
     struct str text = a->o->web_external_url;
     if (text.n == 0)
-        text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->process.hostname), (unsigned)http_server_port(a->server, 0));
-    if (is_quote(text.p[0]) || is_quote(text.p[text.n - 1])) /* of a shell or a YAML file; alone they would pass for a path */
-        return err_set(err, ERR_INVALID, "failed to determine external URL: it must not begin or end with quotes: %.*s", STR_ARG(text));
+        text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->process.hostname),
+                            (unsigned)http_server_port(a->server, 0));
+    if (is_quote(text.p[0]) ||
+        is_quote(
+            text.p[text.n - 1])) /* of a shell or a YAML file; alone they would pass for a path */
+        return err_set(
+            err, ERR_INVALID,
+            "failed to determine external URL: it must not begin or end with quotes: %.*s",
+            STR_ARG(text));
     if (!http_url_parse(&a->arena, text, &u, err))
         return err_wrap(err, "failed to determine external URL");
     /* Notifications need a link that leads here from anywhere. Prometheus alone is content with a path, /prometheus say. */
     if (a->has_alerts && !str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https"))) {
-        err_set(err, ERR_INVALID, "\"%.*s\": invalid \"%.*s\" scheme, only 'http' and 'https' are supported", STR_ARG(text),
-                STR_ARG(u.scheme));
+        err_set(err, ERR_INVALID,
+                "\"%.*s\": invalid \"%.*s\" scheme, only 'http' and 'https' are supported",
+                STR_ARG(text), STR_ARG(u.scheme));
         return err_wrap(err, "failed to determine external URL");
     }
     struct str path = u.path;
@@ -366,8 +393,9 @@ static int get_limit(const struct options *o)
 
 static void prepare_web(struct app *a)
 {
-    a->api.backend = (struct api_backend){ .arg = a, .ask = backend_ask, .config = running_config,
-                                           .started = clock_wall() };
+    a->api.backend = (struct api_backend){
+        .arg = a, .ask = backend_ask, .config = running_config, .started = clock_wall()
+    };
     a->api.mode = features_matcher_mode(&a->process.features);
     a->api.version = STR(VERSION_OF_ALERTMANAGER);
     a->api.revision = STR("tocsin-" TOCSIN_VERSION);
@@ -377,7 +405,9 @@ static void prepare_web(struct app *a)
     a->web.api = a->has_alerts ? &a->api : NULL;
     a->web.control = &a->api;
     a->web.get_limit = get_limit(a->o);
-    a->early_v1 = (struct api_v1){ .is_starting = true, .replay = &a->replay, .started = a->api.backend.started };
+    a->early_v1 = (struct api_v1){ .is_starting = true,
+                                   .replay = &a->replay,
+                                   .started = a->api.backend.started };
     a->web.early_v1 = &a->early_v1;
     a->web.registry = a->process.registry;
     a->web.lifecycle_open = a->has_alerts && !a->has_prometheus;
@@ -417,25 +447,32 @@ static bool check_prometheus_options(const struct options *o, struct err *err)
 {
     const int64_t mb = 1 << 20, segment = o->tsdb_wal_segment_bytes;
     if (segment && (segment < 10 * mb || segment > 256 * mb))
-        return err_set(err, ERR_INVALID, "flag 'storage.%s.wal-segment-size' must be set between 10MB and 256MB", o->agent ? "agent" : "tsdb");
+        return err_set(err, ERR_INVALID,
+                       "flag 'storage.%s.wal-segment-size' must be set between 10MB and 256MB",
+                       o->agent ? "agent" : "tsdb");
     for (size_t i = 0; i < o->web_remote_write_messages.n; i++) {
         const struct str name = o->web_remote_write_messages.v[i];
-        if (!str_eq(name, STR("prometheus.WriteRequest")) && !str_eq(name, STR("io.prometheus.write.v2.Request")))
-            return err_set(err, ERR_INVALID, "unknown type for remote write protobuf message %.*s", STR_ARG(name));
+        if (!str_eq(name, STR("prometheus.WriteRequest")) &&
+            !str_eq(name, STR("io.prometheus.write.v2.Request")))
+            return err_set(err, ERR_INVALID, "unknown type for remote write protobuf message %.*s",
+                           STR_ARG(name));
     }
     return true;
 }
 
-static bool check_options(const struct options *o, const struct features *f, bool has_prometheus, struct err *err)
+static bool check_options(const struct options *o, const struct features *f, bool has_prometheus,
+                          struct err *err)
 {
-    bool ok = check_positive("data retention", o->data_retention_ns, err) &&
-              check_positive("data maintenance interval", o->data_maintenance_interval_ns, err) &&
-              check_positive("--alerts.ack-max-age", o->ack_max_age_ms, err) &&
-              check_positive("alerts GC interval", o->alerts_gc_interval_ns, err) &&
-              check_positive("dispatch maintenance interval", o->dispatch_maintenance_interval_ns, err);
+    bool ok =
+        check_positive("data retention", o->data_retention_ns, err) &&
+        check_positive("data maintenance interval", o->data_maintenance_interval_ns, err) &&
+        check_positive("--alerts.ack-max-age", o->ack_max_age_ms, err) &&
+        check_positive("alerts GC interval", o->alerts_gc_interval_ns, err) &&
+        check_positive("dispatch maintenance interval", o->dispatch_maintenance_interval_ns, err);
     if (ok && o->cluster_listen_address.n)
         ok = check_positive("cluster peer timeout", o->cluster_peer_timeout_ns, err) &&
-             check_positive("cluster peers resolve timeout", o->cluster_peers_resolve_timeout_ns, err) &&
+             check_positive("cluster peers resolve timeout", o->cluster_peers_resolve_timeout_ns,
+                            err) &&
              check_positive("cluster gossip interval", o->cluster_gossip_interval_ns, err) &&
              check_positive("cluster push-pull interval", o->cluster_pushpull_interval_ns, err) &&
              check_positive("cluster TCP timeout", o->cluster_tcp_timeout_ns, err) &&
@@ -443,8 +480,10 @@ static bool check_options(const struct options *o, const struct features *f, boo
              check_positive("cluster probe interval", o->cluster_probe_interval_ns, err) &&
              check_positive("cluster reconnect interval", o->cluster_reconnect_interval_ns, err) &&
              check_positive("cluster reconnect timeout", o->cluster_reconnect_timeout_ns, err);
-    if (ok && (has_prometheus || feature_on(f, FEATURE_AUTO_GOMEMLIMIT)) && !(o->auto_gomemlimit_ratio > 0 && o->auto_gomemlimit_ratio <= 1))
-        ok = err_set(err, ERR_INVALID, "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
+    if (ok && (has_prometheus || feature_on(f, FEATURE_AUTO_GOMEMLIMIT)) &&
+        !(o->auto_gomemlimit_ratio > 0 && o->auto_gomemlimit_ratio <= 1))
+        ok = err_set(err, ERR_INVALID,
+                     "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
     return ok && check_prometheus_options(o, err);
 }
 
@@ -468,8 +507,8 @@ static bool listen_now(struct app *a, struct err *err)
     for (size_t i = 0; i < a->listeners_count; i++) {
         struct str address = http_server_address(a->server, i);
         log_info("Listening on", LOG_STR("address", address));
-        log_info(web_access_tls(a->access) ? "TLS is enabled." : "TLS is disabled.", LOG_BOOL("http2", false),
-                 LOG_STR("address", address));
+        log_info(web_access_tls(a->access) ? "TLS is enabled." : "TLS is disabled.",
+                 LOG_BOOL("http2", false), LOG_STR("address", address));
     }
     return true;
 }
@@ -524,11 +563,13 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
     a->has_prometheus = c->prometheus.present;
     data_dirs_choose(&a->options, c, fs_posix());
     if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
-        !(features_check_names(&a->process.features, a->has_prometheus, err) || err_wrap(err, "error parsing the feature flag list")) ||
+        !(features_check_names(&a->process.features, a->has_prometheus, err) ||
+          err_wrap(err, "error parsing the feature flag list")) ||
         !check_flags(c, a->o, err))
         return false;
     if (a->o->config_check)
-        return (a->o->web_external_url.n == 0 || external_url(a, err)) && check_and_say(c, a->o, &a->process.features, err);
+        return (a->o->web_external_url.n == 0 || external_url(a, err)) &&
+               check_and_say(c, a->o, &a->process.features, err);
 
     log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
              LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
@@ -544,8 +585,10 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
     register_metrics(a);
     if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
         a->auto_reload = auto_reload_new(&a->process, c);
-    return bind_listeners(a, err) && external_url(a, err) && (!a->has_prometheus || listen_now(a, err)) &&
-           (!a->has_alerts || start_alert_half(a, err)) && (!a->has_prometheus || start_prometheus_half(a, c, err));
+    return bind_listeners(a, err) && external_url(a, err) &&
+           (!a->has_prometheus || listen_now(a, err)) &&
+           (!a->has_alerts || start_alert_half(a, err)) &&
+           (!a->has_prometheus || start_prometheus_half(a, c, err));
 }
 
 static bool start(struct app *a, struct err *err)
@@ -574,12 +617,21 @@ int app_run(const struct options *options, const char *commit)
     a->o = &a->options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
     a->config_names = join_paths(&a->arena, options->config_files);
-    a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "Always 1. The labels identify this build of tocsin.");
-    a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
-    a->process = (struct process){ .options = a->o, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
+    a->build_info =
+        (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info",
+                                   "Always 1. The labels identify this build of tocsin.");
+    a->build_info.labels =
+        arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
+    a->process = (struct process){ .options = a->o,
+                                   .fs = fs_posix(),
+                                   .registry = metric_registry_new(),
+                                   .loop = loop_new("main") };
     a->process.wants_memory = &a->wants_memory;
-    a->process.hostname = gethostname(host, sizeof host - 1) == 0 ? arena_str(&a->arena, str_c(host)) : STR("localhost");
-    a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = a->config_names });
+    a->process.hostname = gethostname(host, sizeof host - 1) == 0
+                              ? arena_str(&a->arena, str_c(host))
+                              : STR("localhost");
+    a->process.reload = reload_new(&(struct reload_options){
+        .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = a->config_names });
     crypto_init();
     crypto_random(&a->process.seed, sizeof a->process.seed);
     a->signals = signals_new(a->process.loop, on_signal, a, &err);
@@ -587,7 +639,9 @@ int app_run(const struct options *options, const char *commit)
     if (!ok) {
         log_error("tocsin exited with error", LOG_ERR(&err));
     } else if (!options->config_check) {
-        if (!a->quitting && !atomic_load(&a->failed)) /* either may have stopped the first configuration's run of the loop */
+        if (!a->quitting &&
+            !atomic_load(
+                &a->failed)) /* either may have stopped the first configuration's run of the loop */
             loop_run(a->process.loop);
         log_info("Shutting down gracefully");
     }
@@ -602,7 +656,8 @@ int app_run(const struct options *options, const char *commit)
     metric_registry_free(a->process.registry);
     metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);
     if (a->has_prometheus)
-        metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count, &a->web.prometheus_stats);
+        metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
+                            &a->web.prometheus_stats);
     arena_deinit(&a->arena);
     mem_free(a);
     return ok ? 0 : 1;

@@ -42,8 +42,10 @@ static bool check_addresses(const char *flag, struct str_list list, struct err *
         struct str host, port;
         const char *why = "invalid port";
         uint64_t number;
-        if (!host_port_split(list.v[i], &host, &port, &why) || (num_parse_u64(port, 10, &number) && number > UINT16_MAX))
-            return err_set(err, ERR_INVALID, "--%s: address %.*s: %s", flag, STR_ARG(list.v[i]), why);
+        if (!host_port_split(list.v[i], &host, &port, &why) ||
+            (num_parse_u64(port, 10, &number) && number > UINT16_MAX))
+            return err_set(err, ERR_INVALID, "--%s: address %.*s: %s", flag, STR_ARG(list.v[i]),
+                           why);
     }
     return true;
 }
@@ -61,8 +63,10 @@ static bool check_advertised(struct str address, struct err *err)
 static bool check_cluster(const struct options *o, struct err *err)
 {
     struct gossip_io_options io = { 0 };
-    if (!check_addresses("cluster.listen-address", (struct str_list){ &o->cluster_listen_address, 1 }, err) ||
-        !check_addresses("cluster.peer", o->cluster_peers, err) || !check_advertised(o->cluster_advertise_address, err))
+    if (!check_addresses("cluster.listen-address",
+                         (struct str_list){ &o->cluster_listen_address, 1 }, err) ||
+        !check_addresses("cluster.peer", o->cluster_peers, err) ||
+        !check_advertised(o->cluster_advertise_address, err))
         return false;
     if (!mesh_options_fill(o, fs_posix(), &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
@@ -76,7 +80,8 @@ static bool say_cluster(const struct options *o, struct err *err)
         printf("  cluster: disabled\n");
         return true;
     }
-    printf("  cluster: %.*s TCP and UDP, %zu peers named%s\n", STR_ARG(o->cluster_listen_address), o->cluster_peers.n,
+    printf("  cluster: %.*s TCP and UDP, %zu peers named%s\n", STR_ARG(o->cluster_listen_address),
+           o->cluster_peers.n,
            o->cluster_tls_config.n        ? ", mutual TLS"
            : o->cluster_secret_key_file.n ? ", encrypted"
                                           : "");
@@ -91,7 +96,8 @@ static bool check_left(struct str path, const char *const *names, int mode, stru
     for (; ok && *names; names++) {
         buf_reset(&b);
         buf_printf(&b, "%.*s/%s", STR_ARG(path), *names);
-        ok = access(b.p, mode) == 0 || errno == ENOENT || errno == ENOTDIR || err_errno(err, errno, "open %s", b.p);
+        ok = access(b.p, mode) == 0 || errno == ENOENT || errno == ENOTDIR ||
+             err_errno(err, errno, "open %s", b.p);
     }
     buf_deinit(&b);
     return ok;
@@ -113,14 +119,16 @@ static bool say_alert_half(const struct config *c, const struct options *o, stru
         printf("alert half: no (no route in the file)\n");
         return true;
     }
-    const struct generation_options options = { .external_url = STR("http://localhost"), .hostname = STR("localhost"),
+    const struct generation_options options = { .external_url = STR("http://localhost"),
+                                                .hostname = STR("localhost"),
                                                 .fs = fs_posix() };
-    struct generation *g = generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
+    struct generation *g =
+        generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
     if (!g)
         return false;
     generation_release(g);
-    printf("alert half: yes (route, %zu receivers, %zu inhibit rules, %zu template patterns)\n", c->receivers_count,
-           c->inhibit_rules_count, c->templates.n);
+    printf("alert half: yes (route, %zu receivers, %zu inhibit rules, %zu template patterns)\n",
+           c->receivers_count, c->inhibit_rules_count, c->templates.n);
     printf("  data: %.*s\n", STR_ARG(o->storage_path));
     static const char *const left[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
     return check_left(o->storage_path, left, R_OK, err) && say_cluster(o, err);
@@ -170,32 +178,37 @@ static bool check_clients(const struct config *c, struct err *err)
 static void print_finding(void *count, const struct config_finding *finding)
 {
     ++*(size_t *)count;
-    fprintf(stderr, "error: %.*s:%u: %.*s: %.*s\n", STR_ARG(finding->file), finding->line, STR_ARG(finding->field),
-            STR_ARG(finding->message));
+    fprintf(stderr, "error: %.*s:%u: %.*s: %.*s\n", STR_ARG(finding->file), finding->line,
+            STR_ARG(finding->field), STR_ARG(finding->message));
 }
 
 /* Most errors of the rule file parser begin with "line:column: ". */
 static void print_rule_error(void *count, struct str file, struct str error)
 {
     ++*(size_t *)count;
-    fprintf(stderr, "error: %.*s:%s%.*s\n", STR_ARG(file), error.n && ascii_is_digit(error.p[0]) ? "" : " ", STR_ARG(error));
+    fprintf(stderr, "error: %.*s:%s%.*s\n", STR_ARG(file),
+            error.n && ascii_is_digit(error.p[0]) ? "" : " ", STR_ARG(error));
 }
 
 /* Prints every mistake in templates and rule files, so that one run shows all of them. */
-static bool check_templates_and_rules(const struct config *c, const struct features *f, struct err *err)
+static bool check_templates_and_rules(const struct config *c, const struct features *f,
+                                      struct err *err)
 {
     size_t count = 0;
     config_lint(c, fs_posix(), print_finding, &count);
 
-    const struct rules_load_options options = { .fs = fs_posix(), .features = prometheus_promql_features(f),
-                                                .report = print_rule_error, .report_arg = &count };
+    const struct rules_load_options options = { .fs = fs_posix(),
+                                                .features = prometheus_promql_features(f),
+                                                .report = print_rule_error,
+                                                .report_arg = &count };
     struct rules_loaded *rules = rules_load(c, &options, err);
     bool ok = rules != NULL;
     if (rules)
         rules_loaded_free(rules);
 
     if (count)
-        return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count, count == 1 ? "" : "s");
+        return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count,
+                       count == 1 ? "" : "s");
     return ok;
 }
 
@@ -228,8 +241,8 @@ static bool say_prometheus_half(const struct config *c, const struct options *o,
     }
     printf("%s\n  data: %.*s\n", before[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
     static const char *const left[] = { "lock", "wal", "chunks_head", "wbl", NULL };
-    return check_left(o->tsdb_path, left, R_OK | W_OK, err) && check_logs(c, err) && check_clients(c, err) &&
-           say_bucket(c, o, err);
+    return check_left(o->tsdb_path, left, R_OK | W_OK, err) && check_logs(c, err) &&
+           check_clients(c, err) && say_bucket(c, o, err);
 }
 
 static void say_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
@@ -252,13 +265,16 @@ bool check_flags(const struct config *c, const struct options *o, struct err *er
     if (c->alert_half && !check_folder("storage.path", o->storage_path, err))
         return false;
     return !c->prometheus.present ||
-           (check_folder(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path, err) &&
+           (check_folder(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path,
+                         err) &&
             (o->agent || o->ruler_path.n == 0 || check_folder("ruler.path", o->ruler_path, err)) &&
-            check_addresses("grpc-address", (struct str_list){ &o->grpc_address, o->grpc_address.n > 0 }, err) &&
+            check_addresses("grpc-address",
+                            (struct str_list){ &o->grpc_address, o->grpc_address.n > 0 }, err) &&
             prometheus_half_check(o, fs_posix(), err));
 }
 
-bool check_and_say(const struct config *c, const struct options *o, const struct features *f, struct err *err)
+bool check_and_say(const struct config *c, const struct options *o, const struct features *f,
+                   struct err *err)
 {
     bool tls = false;
     if (!check_templates_and_rules(c, f, err))

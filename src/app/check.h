@@ -12,6 +12,7 @@
 /* What a start would else find only after the store's log was read, or at the first write. For a start as for a check. */
 MUST_CHECK bool check_flags(const struct config *c, const struct options *o, struct err *err);
 /* Writes to stdout. The configuration is valid already; templates and rules are parsed here. */
-MUST_CHECK bool check_and_say(const struct config *c, const struct options *o, const struct features *f, struct err *err);
+MUST_CHECK bool check_and_say(const struct config *c, const struct options *o,
+                              const struct features *f, struct err *err);
 
 #endif

@@ -63,7 +63,9 @@ static bool confine_files(const struct options *o, const struct config *c, struc
         c->alert_half ? o->storage_path : STR_EMPTY,
         stores ? o->tsdb_path : STR_EMPTY,
         stores ? o->ruler_path : STR_EMPTY,
-        stores && shipping_read(o, NULL, fs_posix(), &bucket, &later) && bucket ? objstore_folder(bucket) : STR_EMPTY,
+        stores && shipping_read(o, NULL, fs_posix(), &bucket, &later) && bucket
+            ? objstore_folder(bucket)
+            : STR_EMPTY,
     };
     size_t n = 0;
     for (size_t i = 0; i < ARRAY_LEN(folders); i++)
@@ -74,7 +76,8 @@ static bool confine_files(const struct options *o, const struct config *c, struc
     return ok;
 }
 
-void confine_begin(const struct options *o, const struct config *c, bool (*load)(void *arg, struct config **c, struct err *err), void *arg)
+void confine_begin(const struct options *o, const struct config *c,
+                   bool (*load)(void *arg, struct config **c, struct err *err), void *arg)
 {
     struct logs logs = { .load = load, .arg = arg };
     struct err err = { 0 };
@@ -97,7 +100,8 @@ void confine_reloaded(const struct config *c)
     struct buf paths = { 0 };
     add_logs(&paths, c);
     if (paths.n)
-        (void)porter_open(""); /* which it does not know, so it reads the file now: by the first event that may have changed again */
+        (void)porter_open(
+            ""); /* which it does not know, so it reads the file now: by the first event that may have changed again */
     buf_deinit(&paths);
 }
 

@@ -9,7 +9,8 @@
 #include "process/options.h"
 
 /* Before there is a second thread. `load` reads the configuration file anew, in the porter's process. */
-void confine_begin(const struct options *o, const struct config *c, bool (*load)(void *arg, struct config **c, struct err *err), void *arg);
+void confine_begin(const struct options *o, const struct config *c,
+                   bool (*load)(void *arg, struct config **c, struct err *err), void *arg);
 /* The file was read again. Both are fine without confine_begin(). */
 void confine_reloaded(const struct config *c);
 void confine_end(void);

@@ -17,7 +17,8 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#define STOCK_BLOCKS 10 /* what a group of rules over ten thousand series takes; more would only pin memory */
+#define STOCK_BLOCKS                                                                               \
+    10 /* what a group of rules over ten thousand series takes; more would only pin memory */
 
 struct arena_block {
     struct arena_block *older;
@@ -54,7 +55,8 @@ static bool stock_put(struct arena_block *block)
 {
     for (size_t i = 0; i < STOCK_BLOCKS; i++) {
         struct arena_block *none = NULL;
-        if (atomic_compare_exchange_strong_explicit(&stock[i], &none, block, memory_order_release, memory_order_relaxed))
+        if (atomic_compare_exchange_strong_explicit(&stock[i], &none, block, memory_order_release,
+                                                    memory_order_relaxed))
             return true;
     }
     return false;
@@ -73,7 +75,9 @@ void arena_init(struct arena *a, size_t limit_bytes)
 
 void arena_init_recycled(struct arena *a, size_t limit_bytes)
 {
-    *a = (struct arena){ .limit_bytes = limit_bytes, .block_bytes = BLOCK_BYTES_MAX, .recycles = true };
+    *a = (struct arena){ .limit_bytes = limit_bytes,
+                         .block_bytes = BLOCK_BYTES_MAX,
+                         .recycles = true };
 }
 
 void arena_deinit(struct arena *a)
@@ -84,7 +88,8 @@ void arena_deinit(struct arena *a)
         block_free(a, block);
         block = older;
     }
-    *a = (struct arena){ .limit_bytes = a->limit_bytes, .block_bytes = a->recycles ? BLOCK_BYTES_MAX : BLOCK_BYTES_MIN,
+    *a = (struct arena){ .limit_bytes = a->limit_bytes,
+                         .block_bytes = a->recycles ? BLOCK_BYTES_MAX : BLOCK_BYTES_MIN,
                          .recycles = a->recycles };
 }
 

@@ -22,7 +22,7 @@ struct arena {
     struct arena_block *head; /* current block, newest first */
     size_t used_bytes;        /* handed out since init or reset */
     size_t limit_bytes;
-    size_t block_bytes;       /* size of the next block */
+    size_t block_bytes; /* size of the next block */
     bool recycles;
 };
 
@@ -42,14 +42,17 @@ MUST_CHECK void *arena_try_alloc_array(struct arena *a, size_t count, size_t siz
 #define ARENA_RESERVE(a, v, capacity, need)                                                        \
     do {                                                                                           \
         if ((need) > (capacity))                                                                   \
-            (v) = arena_grow((a), (v), &(capacity), (need), sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */ \
+            (v) = arena_grow((a), (v), &(capacity), (need),                                        \
+                             sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */                \
     } while (0)
 void *arena_grow(struct arena *a, const void *v, size_t *capacity, size_t need, size_t size);
 
 struct str arena_str(struct arena *a, struct str s); /* a copy, NUL-terminated past its length */
-struct str arena_str_take(struct arena *a, struct buf *b); /* the same of what b holds; b is freed */
-struct str arena_lower(struct arena *a, struct str s);     /* the same, ASCII in lower case */
-struct str arena_concat(struct arena *a, const struct str *parts, size_t count); /* as arena_str() */
+struct str arena_str_take(struct arena *a,
+                          struct buf *b);              /* the same of what b holds; b is freed */
+struct str arena_lower(struct arena *a, struct str s); /* the same, ASCII in lower case */
+struct str arena_concat(struct arena *a, const struct str *parts,
+                        size_t count); /* as arena_str() */
 struct str arena_printf(struct arena *a, const char *fmt, ...) PRINTF_LIKE(2, 3);
 struct str arena_vprintf(struct arena *a, const char *fmt, va_list ap) PRINTF_LIKE(2, 0);
 const char *arena_cstr(struct arena *a, struct str s);

@@ -4,8 +4,10 @@
 
 #include <stdint.h>
 
-static const char std_alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-static const char url_alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+static const char std_alphabet[] =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+static const char url_alphabet[] =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 static bool is_url(enum base64_shape shape)
 {
@@ -73,7 +75,8 @@ size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *o
     for (size_t at = skip_line_breaks(in, 0);;) {
         uint32_t v = 0;
         size_t count = 0;
-        for (int x; count < 4 && at < in.n && (x = value_of(in.p[at], is_url(shape))) >= 0; count++) {
+        for (int x; count < 4 && at < in.n && (x = value_of(in.p[at], is_url(shape))) >= 0;
+             count++) {
             v |= (uint32_t)x << (18 - 6 * count);
             at = skip_line_breaks(in, at + 1);
         }

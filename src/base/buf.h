@@ -40,7 +40,8 @@ static inline struct str buf_view(const struct buf *b)
 {
     return str_of(b->p ? b->p : "", b->n); /* valid until the next change */
 }
-char *buf_take(struct buf *b, size_t *n); /* the caller owns the bytes (mem_free); b is empty again */
+char *buf_take(struct buf *b,
+               size_t *n); /* the caller owns the bytes (mem_free); b is empty again */
 
 /* Fixed-width integers, for files and packets. */
 void buf_be16(struct buf *b, uint16_t v);

@@ -78,14 +78,17 @@ void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil 
 {
     int64_t local = saturating_add(unix_s, offset_s);
     int64_t days = floor_div(local, DAY_S);
-    int64_t second_of_day = local % DAY_S; /* not local - days * DAY_S: that overflows at the far end */
+    int64_t second_of_day =
+        local % DAY_S; /* not local - days * DAY_S: that overflows at the far end */
     if (second_of_day < 0)
         second_of_day += DAY_S;
     int64_t shifted = days + 719468;
     int64_t era = floor_div(shifted, 146097);
     int64_t day_of_era = shifted - era * 146097;
-    int64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-    int64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100); /* from 1 March */
+    int64_t year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
+    int64_t day_of_year =
+        day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100); /* from 1 March */
     int64_t month_index = (5 * day_of_year + 2) / 153;
     int month = (int)(month_index < 10 ? month_index + 3 : month_index - 9);
     int64_t year = year_of_era + era * 400 + (month <= 2);
@@ -110,7 +113,8 @@ int64_t civil_to_unix(const struct civil *c)
     int64_t year = c->year + floor_div(months, 12);
     int month = (int)(months - floor_div(months, 12) * 12) + 1;
     int64_t days = days_from_civil(year, month, c->day);
-    return days * DAY_S + (int64_t)c->hour * 3600 + (int64_t)c->minute * 60 + c->second - c->offset_s;
+    return days * DAY_S + (int64_t)c->hour * 3600 + (int64_t)c->minute * 60 + c->second -
+           c->offset_s;
 }
 
 /* RFC 3339 */
@@ -200,8 +204,8 @@ bool rfc3339_parse(struct str s, struct wire_time *t, int32_t *offset_s)
          digits(s, &at, 2, &c.second) && parse_fraction(s, &at, &ns) && parse_zone(s, &at, &offset);
     if (!ok || at != s.n)
         return false;
-    if (c.month < 1 || c.month > 12 || c.day < 1 || c.day > days_in_month(year, c.month) || c.hour > 23 ||
-        c.minute > 59 || c.second > 59)
+    if (c.month < 1 || c.month > 12 || c.day < 1 || c.day > days_in_month(year, c.month) ||
+        c.hour > 23 || c.minute > 59 || c.second > 59)
         return false;
     c.year = year;
     c.offset_s = offset;
@@ -286,7 +290,8 @@ void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s)
         return;
     }
     uint64_t minutes = (uint64_t)(offset_s < 0 ? -offset_s : offset_s) / 60;
-    uint64_t hours = minutes / 60 > 24 ? 24 : minutes / 60; /* the largest offset that is read is 24:60 */
+    uint64_t hours =
+        minutes / 60 > 24 ? 24 : minutes / 60; /* the largest offset that is read is 24:60 */
     buf_byte(b, offset_s < 0 ? '-' : '+');
     write_padded(b, hours, 2);
     buf_byte(b, ':');

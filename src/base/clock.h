@@ -23,8 +23,9 @@ struct wire_time {
     int32_t ns; /* 0 .. 999999999 */
 };
 
-#define MONO_NEVER     ((mono_ms){ INT64_MAX })
-#define WIRE_TIME_ZERO ((struct wire_time){ -62135596800, 0 }) /* 0001-01-01T00:00:00Z, Go's zero time */
+#define MONO_NEVER ((mono_ms){ INT64_MAX })
+#define WIRE_TIME_ZERO                                                                             \
+    ((struct wire_time){ -62135596800, 0 }) /* 0001-01-01T00:00:00Z, Go's zero time */
 
 static inline bool mono_before(mono_ms a, mono_ms b)
 {
@@ -50,7 +51,7 @@ static inline bool wire_time_is_zero(struct wire_time t)
     return t.s == -62135596800 && t.ns == 0;
 }
 struct wire_time wire_time_from_ms(wall_ms t);
-wall_ms wire_time_to_ms(struct wire_time t);            /* floor */
+wall_ms wire_time_to_ms(struct wire_time t); /* floor */
 struct wire_time wire_time_add_ns(struct wire_time t, int64_t ns);
 struct wire_time wire_time_add_ms(struct wire_time t, int64_t ms);
 int64_t wire_time_sub_ns(struct wire_time a, struct wire_time b); /* a - b, saturating */
@@ -58,21 +59,23 @@ int64_t wire_time_sub_ns(struct wire_time a, struct wire_time b); /* a - b, satu
 /* A civil date and time of day in some zone. */
 struct civil {
     int64_t year;
-    int month, day;           /* from 1 */
+    int month, day; /* from 1 */
     int hour, minute, second;
     int32_t ns;
-    int weekday;              /* 0 Sunday */
-    int yearday;              /* from 1 */
-    int32_t offset_s;         /* east of UTC */
+    int weekday;      /* 0 Sunday */
+    int yearday;      /* from 1 */
+    int32_t offset_s; /* east of UTC */
 };
 void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil *out);
-int64_t civil_to_unix(const struct civil *c); /* uses offset_s; day and month may be out of range, as Go's Date */
+int64_t civil_to_unix(
+    const struct civil *c); /* uses offset_s; day and month may be out of range, as Go's Date */
 bool year_is_leap(int64_t year);
 int days_in_month(int64_t year, int month); /* from 1 */
 
 /* RFC 3339 as Go parses it (fraction of any length, Z or +hh:mm, lower-case t and z refused). False if it is none. */
 MUST_CHECK bool rfc3339_parse(struct str s, struct wire_time *t, int32_t *offset_s);
-void rfc3339_write_ms(struct buf *b, struct wire_time t);                 /* UTC, always three decimals, Z */
-void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s); /* RFC3339Nano: trailing zeros cut */
+void rfc3339_write_ms(struct buf *b, struct wire_time t); /* UTC, always three decimals, Z */
+void rfc3339_write_nano(struct buf *b, struct wire_time t,
+                        int32_t offset_s); /* RFC3339Nano: trailing zeros cut */
 
 #endif

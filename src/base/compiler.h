@@ -15,7 +15,7 @@
 #define UNLIKELY(x)       __builtin_expect(!!(x), 0)
 
 #define ARRAY_LEN(a)                 (sizeof(a) / sizeof((a)[0]))
-#define container_of(p, type, field) ((type *)(void *)((char *)(p)-offsetof(type, field)))
+#define container_of(p, type, field) ((type *)(void *)((char *)(p) - offsetof(type, field)))
 
 /* Prints the expression and its place on stderr and aborts. */
 NORETURN void assert_failed(const char *expr, const char *file, int line);

@@ -49,7 +49,8 @@ bool err_set(struct err *err, enum err_code code, const char *fmt, ...)
     return false;
 }
 
-bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column, const char *fmt, ...)
+bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column,
+                const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -113,7 +114,8 @@ bool err_errno(struct err *err, int errnum, const char *fmt, ...)
     va_start(ap, fmt);
     format(head, sizeof head, fmt, ap);
     va_end(ap);
-    const char *text = strerrordesc_np(errnum); /* Go's texts are libc's, with a small first letter */
+    const char *text =
+        strerrordesc_np(errnum); /* Go's texts are libc's, with a small first letter */
     if (text)
         err_set(err, errno_code(errnum), "%c%s", ascii_lower(text[0]), text + 1);
     else

@@ -14,12 +14,12 @@
 
 enum err_code {
     ERR_NONE = 0,
-    ERR_INVALID,     /* the input is wrong */
+    ERR_INVALID, /* the input is wrong */
     ERR_NOT_FOUND,
     ERR_CONFLICT,
-    ERR_LIMIT,       /* a bound was reached */
-    ERR_IO,          /* the system said no */
-    ERR_CORRUPT,     /* a file or a packet is damaged */
+    ERR_LIMIT,   /* a bound was reached */
+    ERR_IO,      /* the system said no */
+    ERR_CORRUPT, /* a file or a packet is damaged */
     ERR_TIMEOUT,
     ERR_UNAVAILABLE, /* not now */
     ERR_CANCELLED,
@@ -37,8 +37,8 @@ struct err {
 bool err_set(struct err *err, enum err_code code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap) PRINTF_LIKE(3, 0);
 /* As err_set with a place in the input. */
-bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column, const char *fmt, ...)
-    PRINTF_LIKE(5, 6);
+bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column,
+                const char *fmt, ...) PRINTF_LIKE(5, 6);
 /* Puts "prefix: " before the text that is there; always returns false. */
 bool err_wrap(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
 bool err_copy(struct err *err, const struct err *from); /* false, too */

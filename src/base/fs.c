@@ -6,7 +6,8 @@
 
 enum { TREE_DEPTH_MAX = 64 };
 
-bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out, struct err *err)
+bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out,
+                  struct err *err)
 {
     struct fs_file *f;
     if (!fs->open(fs, path, FS_READ, &f, err))
@@ -15,8 +16,8 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
     uint64_t size;
     bool ok = fs->size(fs, f, &size, err);
     if (ok && size > limit_bytes)
-        ok = err_set(err, ERR_LIMIT, "%.*s: %llu bytes are more than the limit of %zu", STR_ARG(path),
-                     (unsigned long long)size, limit_bytes);
+        ok = err_set(err, ERR_LIMIT, "%.*s: %llu bytes are more than the limit of %zu",
+                     STR_ARG(path), (unsigned long long)size, limit_bytes);
     /* The size is a hint (a file of /proc has none): read until nothing comes, one byte past the hint. */
     size_t total = 0;
     while (ok) {
@@ -30,7 +31,8 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
         out->n += got;
         out->p[out->n] = 0;
         if (total > limit_bytes)
-            ok = err_set(err, ERR_LIMIT, "%.*s: more bytes than the limit of %zu", STR_ARG(path), limit_bytes);
+            ok = err_set(err, ERR_LIMIT, "%.*s: more bytes than the limit of %zu", STR_ARG(path),
+                         limit_bytes);
     }
     if (!ok && out->p)
         buf_truncate(out, before);
@@ -78,7 +80,8 @@ bool fs_replace_file(struct fs *fs, struct str path, struct str bytes, struct er
     struct buf temp = { 0 };
     buf_str(&temp, path);
     buf_c(&temp, ".tmp");
-    bool ok = write_synced(fs, buf_view(&temp), bytes, err) && fs->rename(fs, buf_view(&temp), path, err);
+    bool ok =
+        write_synced(fs, buf_view(&temp), bytes, err) && fs->rename(fs, buf_view(&temp), path, err);
     if (!ok) {
         struct err ignored; /* the first failure is the one to tell */
         if (!fs->remove(fs, buf_view(&temp), &ignored))
@@ -91,10 +94,12 @@ bool fs_replace_file(struct fs *fs, struct str path, struct str bytes, struct er
 static bool remove_tree(struct fs *fs, struct buf *path, int depth, struct err *err)
 {
     if (depth > TREE_DEPTH_MAX)
-        return err_set(err, ERR_LIMIT, "%.*s: more than %d folders deep", STR_ARG(buf_view(path)), TREE_DEPTH_MAX);
+        return err_set(err, ERR_LIMIT, "%.*s: more than %d folders deep", STR_ARG(buf_view(path)),
+                       TREE_DEPTH_MAX);
     struct fs_stat st;
     struct err ignored;
-    if (fs->remove(fs, buf_view(path), &ignored)) /* first: a symbolic link goes, and not what it leads to */
+    if (fs->remove(fs, buf_view(path),
+                   &ignored)) /* first: a symbolic link goes, and not what it leads to */
         return true;
     if (!fs->stat(fs, buf_view(path), &st, err))
         return false;

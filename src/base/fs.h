@@ -36,12 +36,15 @@ struct fs_map { /* a read-only mapping, or a copy where there is no mmap */
 };
 
 struct fs {
-    MUST_CHECK bool (*open)(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err);
+    MUST_CHECK bool (*open)(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                            struct err *err);
     void (*close)(struct fs *fs, struct fs_file *f);
     /* Short reads only at the end of the file; *got says how much. */
-    MUST_CHECK bool (*read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err);
+    MUST_CHECK bool (*read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
+                            size_t *got, struct err *err);
     /* All or an error; with FS_APPEND `at` is ignored. ENOSPC gives ERR_LIMIT. */
-    MUST_CHECK bool (*write)(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err);
+    MUST_CHECK bool (*write)(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                             struct err *err);
     MUST_CHECK bool (*sync)(struct fs *fs, struct fs_file *f, struct err *err);
     MUST_CHECK bool (*truncate)(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err);
     MUST_CHECK bool (*size)(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err);
@@ -53,10 +56,13 @@ struct fs {
 
     MUST_CHECK bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st, struct err *err);
     MUST_CHECK bool (*rename)(struct fs *fs, struct str from, struct str to, struct err *err);
-    MUST_CHECK bool (*remove)(struct fs *fs, struct str path, struct err *err); /* file or empty directory */
-    MUST_CHECK bool (*mkdir)(struct fs *fs, struct str path, struct err *err);  /* fine if it is there */
+    MUST_CHECK bool (*remove)(struct fs *fs, struct str path,
+                              struct err *err); /* file or empty directory */
+    MUST_CHECK bool (*mkdir)(struct fs *fs, struct str path,
+                             struct err *err); /* fine if it is there */
     MUST_CHECK bool (*sync_dir)(struct fs *fs, struct str path, struct err *err);
-    MUST_CHECK bool (*link)(struct fs *fs, struct str from, struct str to, struct err *err); /* hard link */
+    MUST_CHECK bool (*link)(struct fs *fs, struct str from, struct str to,
+                            struct err *err); /* hard link */
     /* Names in the directory without . and .., sorted, each followed by NUL, appended to out. */
     MUST_CHECK bool (*list)(struct fs *fs, struct str path, struct buf *out, struct err *err);
     /* flock-style exclusive lock, held until close. ERR_CONFLICT if another process has it. */
@@ -64,7 +70,8 @@ struct fs {
 };
 
 /* Over any fs. */
-MUST_CHECK bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out, struct err *err);
+MUST_CHECK bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out,
+                             struct err *err);
 /* Write-temp, sync, rename, sync directory: the file is either as before or as given. */
 MUST_CHECK bool fs_replace_file(struct fs *fs, struct str path, struct str bytes, struct err *err);
 MUST_CHECK bool fs_remove_tree(struct fs *fs, struct str path, struct err *err);

@@ -19,9 +19,10 @@ struct timer_heap {
     uint64_t next_order;
 };
 void timer_heap_deinit(struct timer_heap *h);
-void timer_arm(struct timer_heap *h, struct timer_entry *t, mono_ms deadline); /* re-arms if armed */
-void timer_disarm(struct timer_heap *h, struct timer_entry *t);                /* fine if not armed */
-mono_ms timer_next(const struct timer_heap *h);                                /* MONO_NEVER if empty */
+void timer_arm(struct timer_heap *h, struct timer_entry *t,
+               mono_ms deadline);                               /* re-arms if armed */
+void timer_disarm(struct timer_heap *h, struct timer_entry *t); /* fine if not armed */
+mono_ms timer_next(const struct timer_heap *h);                 /* MONO_NEVER if empty */
 /* The first entry that is due at `now`, disarmed; NULL if none. */
 struct timer_entry *timer_pop(struct timer_heap *h, mono_ms now);
 

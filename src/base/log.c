@@ -29,7 +29,8 @@ static _Atomic int log_format_now = LOG_LOGFMT;
 static _Atomic int log_fd = 2;
 static struct wire_time (*_Atomic log_clock)(void);
 static atomic_bool log_go_kit;
-static atomic_bool log_priorities; /* lines begin with "<6>", which the journal takes for their priority */
+static atomic_bool
+    log_priorities; /* lines begin with "<6>", which the journal takes for their priority */
 
 /* $JOURNAL_STREAM names the journal's socket; ours is it unless it was redirected. */
 static bool goes_to_journal(void)
@@ -39,7 +40,8 @@ static bool goes_to_journal(void)
     const char *stream = getenv("JOURNAL_STREAM");
     if (!stream || fstat(atomic_load(&log_fd), &st) != 0)
         return false;
-    snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
+    snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)st.st_dev,
+             (unsigned long long)st.st_ino);
     return strcmp(stream, own) == 0;
 }
 
@@ -69,7 +71,9 @@ static const struct str level_names[] = {
     [LOG_ERROR] = STR_INIT("ERROR"),
 };
 
-static const char priorities[] = { [LOG_DEBUG] = '7', [LOG_INFO] = '6', [LOG_WARN] = '4', [LOG_ERROR] = '3' };
+static const char priorities[] = {
+    [LOG_DEBUG] = '7', [LOG_INFO] = '6', [LOG_WARN] = '4', [LOG_ERROR] = '3'
+};
 
 bool log_level_parse(struct str s, enum log_level *level)
 {
@@ -156,7 +160,8 @@ static void write_json_rune(struct buf *b, struct str at, size_t *size)
         buf_byte(b, '\\');
         buf_byte(b, r == '\n' ? 'n' : r == '\r' ? 'r' : r == '\t' ? 't' : r == '\b' ? 'b' : 'f');
     } else if (r < 0x20 || r == 0x2028 || r == 0x2029) {
-        const char out[] = { '\\', 'u', hex[r >> 12], hex[r >> 8 & 15], hex[r >> 4 & 15], hex[r & 15] };
+        const char out[] = { '\\',       'u', hex[r >> 12], hex[r >> 8 & 15], hex[r >> 4 & 15],
+                             hex[r & 15] };
         buf_append(b, out, sizeof out);
     } else if (r == RUNE_ERROR && *size == 1) {
         buf_c(b, "\\ufffd");
@@ -223,7 +228,9 @@ static void write_value(struct buf *b, enum log_format format, const struct log_
         break;
     case LOG_KIND_DURATION_MS:
         buf_c(b, quote);
-        go_duration_write(b, f->u.i > DUR_MS_MAX ? INT64_MAX : f->u.i < -DUR_MS_MAX ? INT64_MIN : f->u.i * 1000000);
+        go_duration_write(b, f->u.i > DUR_MS_MAX    ? INT64_MAX
+                             : f->u.i < -DUR_MS_MAX ? INT64_MIN
+                                                    : f->u.i * 1000000);
         buf_c(b, quote);
         break;
     case LOG_KIND_TIME:
@@ -265,7 +272,8 @@ static void write_field(struct buf *b, enum log_format format, const struct log_
     }
 }
 
-static void write_source(struct buf *b, enum log_format format, const char *key, const char *file, int line)
+static void write_source(struct buf *b, enum log_format format, const char *key, const char *file,
+                         int line)
 {
     char text[256];
     struct buf source = { .p = text, .capacity = sizeof text, .limit_bytes = sizeof text - 1 };
@@ -280,7 +288,9 @@ static void write_all(int fd, const char *p, size_t n)
 {
     while (n > 0) {
         ssize_t did = write(fd, p, n);
-        if (did < 0 && (errno == EINTR || (errno == EAGAIN && poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1) != 0)))
+        if (did < 0 &&
+            (errno == EINTR || (errno == EAGAIN &&
+                                poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1) != 0)))
             continue;
         if (did <= 0)
             return;
@@ -289,15 +299,16 @@ static void write_all(int fd, const char *p, size_t n)
     }
 }
 
-void log_write(enum log_level level, const char *file, int line, const char *msg, const struct log_field *fields,
-               size_t fields_count)
+void log_write(enum log_level level, const char *file, int line, const char *msg,
+               const struct log_field *fields, size_t fields_count)
 {
     ASSERT((size_t)level < ARRAY_LEN(level_names));
     int errno_before = errno;
     char text[LINE_BYTES_MAX];
     struct buf b = { .p = text + PRIORITY_BYTES, .capacity = sizeof text - PRIORITY_BYTES };
     b.limit_bytes = b.capacity - 3;
-    enum log_format format = (enum log_format)atomic_load_explicit(&log_format_now, memory_order_relaxed);
+    enum log_format format =
+        (enum log_format)atomic_load_explicit(&log_format_now, memory_order_relaxed);
     struct wire_time (*now)(void) = atomic_load(&log_clock);
     bool go_kit = atomic_load(&log_go_kit);
     if (now)

@@ -17,7 +17,14 @@
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 enum log_format { LOG_LOGFMT, LOG_JSON };
 
-enum log_kind { LOG_KIND_STR, LOG_KIND_I64, LOG_KIND_F64, LOG_KIND_BOOL, LOG_KIND_DURATION_MS, LOG_KIND_TIME };
+enum log_kind {
+    LOG_KIND_STR,
+    LOG_KIND_I64,
+    LOG_KIND_F64,
+    LOG_KIND_BOOL,
+    LOG_KIND_DURATION_MS,
+    LOG_KIND_TIME
+};
 struct log_field {
     const char *key;
     enum log_kind kind;
@@ -29,14 +36,14 @@ struct log_field {
         struct wire_time t;
     } u;
 };
-#define LOG_STR(k, v)   ((struct log_field){ .key = (k), .kind = LOG_KIND_STR, .u.s = (v) })
-#define LOG_CSTR(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_STR, .u.s = str_c(v) })
-#define LOG_INT(k, v)   ((struct log_field){ .key = (k), .kind = LOG_KIND_I64, .u.i = (int64_t)(v) })
-#define LOG_F64(k, v)   ((struct log_field){ .key = (k), .kind = LOG_KIND_F64, .u.f = (v) })
-#define LOG_BOOL(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_BOOL, .u.b = (v) })
-#define LOG_DUR(k, ms)  ((struct log_field){ .key = (k), .kind = LOG_KIND_DURATION_MS, .u.i = (ms) })
-#define LOG_TIME(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_TIME, .u.t = (v) })
-#define LOG_ERR(e)      ((struct log_field){ .key = "err", .kind = LOG_KIND_STR, .u.s = err_text(e) })
+#define LOG_STR(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_STR, .u.s = (v) })
+#define LOG_CSTR(k, v) ((struct log_field){ .key = (k), .kind = LOG_KIND_STR, .u.s = str_c(v) })
+#define LOG_INT(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_I64, .u.i = (int64_t)(v) })
+#define LOG_F64(k, v)  ((struct log_field){ .key = (k), .kind = LOG_KIND_F64, .u.f = (v) })
+#define LOG_BOOL(k, v) ((struct log_field){ .key = (k), .kind = LOG_KIND_BOOL, .u.b = (v) })
+#define LOG_DUR(k, ms) ((struct log_field){ .key = (k), .kind = LOG_KIND_DURATION_MS, .u.i = (ms) })
+#define LOG_TIME(k, v) ((struct log_field){ .key = (k), .kind = LOG_KIND_TIME, .u.t = (v) })
+#define LOG_ERR(e)     ((struct log_field){ .key = "err", .kind = LOG_KIND_STR, .u.s = err_text(e) })
 
 void log_configure(enum log_level level, enum log_format format);
 /* From now on lines begin as those of Thanos: `ts=2026-01-02T03:04:05.678901234Z caller=file.c:12 level=info`. */
@@ -49,8 +56,8 @@ void log_set_clock(struct wire_time (*now)(void));
 /* Where lines go: file descriptor 2 unless a test says otherwise. */
 void log_set_fd(int fd);
 
-void log_write(enum log_level level, const char *file, int line, const char *msg, const struct log_field *fields,
-               size_t fields_count);
+void log_write(enum log_level level, const char *file, int line, const char *msg,
+               const struct log_field *fields, size_t fields_count);
 
 /* log_info("Listening on", LOG_STR("address", addr)); */
 

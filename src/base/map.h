@@ -24,8 +24,9 @@ struct map {
 void map_deinit(struct map *m); /* frees the table, not the values */
 void map_reset(struct map *m);
 void *map_get(const struct map *m, struct str key);
-void *map_put(struct map *m, struct str key, void *value); /* returns what was there before, or NULL */
-void *map_remove(struct map *m, struct str key);           /* returns what was there, or NULL */
+void *map_put(struct map *m, struct str key,
+              void *value);                      /* returns what was there before, or NULL */
+void *map_remove(struct map *m, struct str key); /* returns what was there, or NULL */
 /* for (size_t i = 0; (v = map_next(&m, &i)) != NULL;) ... ; removing during the walk is not allowed */
 void *map_next(const struct map *m, size_t *cursor);
 struct str map_key_at(const struct map *m, size_t cursor); /* key of what map_next returned last */

@@ -66,7 +66,9 @@ void *mem_alloc_aligned(size_t alignment, size_t n)
 
 void mem_make_huge(void *page)
 {
-    enum { COLLAPSE = 25 }; /* MADV_COLLAPSE of Linux 6.1; before that a thread of the kernel does it, some time */
+    enum {
+        COLLAPSE = 25
+    }; /* MADV_COLLAPSE of Linux 6.1; before that a thread of the kernel does it, some time */
     madvise(page, MEM_HUGE_BYTES, MADV_HUGEPAGE);
     madvise(page, MEM_HUGE_BYTES, COLLAPSE);
 }

@@ -11,10 +11,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-void *mem_alloc(size_t n);                              /* n may be 0; zeroed */
-void *mem_alloc_array(size_t count, size_t size);       /* overflow aborts; zeroed */
-void *mem_alloc_aligned(size_t alignment, size_t n);    /* not zeroed; a power of two that divides n */
-void *mem_realloc(void *p, size_t n);                   /* new part not zeroed */
+void *mem_alloc(size_t n);                           /* n may be 0; zeroed */
+void *mem_alloc_array(size_t count, size_t size);    /* overflow aborts; zeroed */
+void *mem_alloc_aligned(size_t alignment, size_t n); /* not zeroed; a power of two that divides n */
+void *mem_realloc(void *p, size_t n);                /* new part not zeroed */
 void *mem_realloc_array(void *p, size_t count, size_t size);
 void *mem_dup(const void *p, size_t n);
 void mem_free(void *p);
@@ -41,7 +41,8 @@ size_t mem_grow(size_t capacity, size_t need);
     do {                                                                                           \
         if ((need) > (capacity)) {                                                                 \
             (capacity) = mem_grow((capacity), (need));                                             \
-            (v) = mem_realloc_array((v), (capacity), sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */ \
+            (v) = mem_realloc_array((v), (capacity),                                               \
+                                    sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */         \
         }                                                                                          \
     } while (0)
 

@@ -18,7 +18,8 @@
 
 void counter_add(struct counter *c, uint64_t n)
 {
-    atomic_store_explicit(&c->n, atomic_load_explicit(&c->n, memory_order_relaxed) + n, memory_order_relaxed);
+    atomic_store_explicit(&c->n, atomic_load_explicit(&c->n, memory_order_relaxed) + n,
+                          memory_order_relaxed);
 }
 
 void counter_add_shared(struct counter *c, uint64_t n)
@@ -45,7 +46,8 @@ double gauge_get(const struct gauge *g)
 static void bits_add(_Atomic uint64_t *bits, double v)
 {
     uint64_t before = atomic_load_explicit(bits, memory_order_relaxed);
-    while (!atomic_compare_exchange_weak_explicit(bits, &before, f64_bits(f64_from_bits(before) + v),
+    while (!atomic_compare_exchange_weak_explicit(bits, &before,
+                                                  f64_bits(f64_from_bits(before) + v),
                                                   memory_order_relaxed, memory_order_relaxed)) {
     }
 }
@@ -126,13 +128,15 @@ static size_t sketch_place(double v)
 
 static double sketch_value(size_t place)
 {
-    return ldexp(1 + ((double)(place % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS, (int)(place / OCTAVE_PARTS) + OCTAVE_FIRST);
+    return ldexp(1 + ((double)(place % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS,
+                 (int)(place / OCTAVE_PARTS) + OCTAVE_FIRST);
 }
 
 /* By whoever comes first; after two windows without a call both are empty. */
 static void sketch_turn(struct quantile_sketch *s)
 {
-    int64_t now = stopwatch_start().start_ns, began = atomic_load_explicit(&s->began_ns, memory_order_relaxed);
+    int64_t now = stopwatch_start().start_ns,
+            began = atomic_load_explicit(&s->began_ns, memory_order_relaxed);
     if (now - began < WINDOW_NS || !atomic_compare_exchange_strong(&s->began_ns, &began, now))
         return;
     unsigned next = atomic_load(&s->filling) ^ 1;
@@ -147,8 +151,9 @@ static void sketch_turn(struct quantile_sketch *s)
 static void sketch_add(struct quantile_sketch *s, double v)
 {
     sketch_turn(s);
-    atomic_fetch_add_explicit(&s->counts[atomic_load_explicit(&s->filling, memory_order_relaxed)][sketch_place(v)], 1,
-                              memory_order_relaxed);
+    atomic_fetch_add_explicit(
+        &s->counts[atomic_load_explicit(&s->filling, memory_order_relaxed)][sketch_place(v)], 1,
+        memory_order_relaxed);
 }
 
 static uint32_t sketch_count(const struct quantile_sketch *s, size_t place)
@@ -167,7 +172,8 @@ double histogram_quantile(const struct histogram *h, double q)
         all += sketch_count(s, i);
     if (all == 0)
         return (double)__builtin_nanf("");
-    while (place < SKETCH_VALUES - 1 && (below += sketch_count(s, place)) < (uint64_t)(q * (double)all + 0.5))
+    while (place < SKETCH_VALUES - 1 &&
+           (below += sketch_count(s, place)) < (uint64_t)(q * (double)all + 0.5))
         place++;
     return sketch_value(place);
 }
@@ -224,7 +230,8 @@ static void vec_free(struct metric_vec *v)
     mem_free(v);
 }
 
-static int compare_values(const struct metric_vec *v, const struct child *c, const struct str *values)
+static int compare_values(const struct metric_vec *v, const struct child *c,
+                          const struct str *values)
 {
     for (size_t i = 0; i < v->labels_count; i++) {
         int order = str_cmp(c->values[i], values[i]);
@@ -420,8 +427,8 @@ static void add_row(struct metric_registry *r, const struct metric_desc *desc, v
     r->rows[at] = (struct row){ desc, stats };
 }
 
-void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count, void *stats,
-                         void (*collect)(void *stats, void *arg), void *arg)
+void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
+                         void *stats, void (*collect)(void *stats, void *arg), void *arg)
 {
     lock_take(&r->lock);
     MEM_RESERVE(r->groups, r->groups_capacity, r->groups_count + 1);
@@ -452,7 +459,8 @@ static void read_value(struct metric_sample *s, const void *p)
     }
 }
 
-static void visit_vec(const struct metric_desc *d, struct metric_vec *v, metric_visit *visit, void *arg)
+static void visit_vec(const struct metric_desc *d, struct metric_vec *v, metric_visit *visit,
+                      void *arg)
 {
     struct metric_sample s = { .desc = d, .labels_count = v->labels_count };
     memcpy(s.label_names, v->label_names, sizeof s.label_names);

@@ -31,9 +31,11 @@ struct fcounter { /* a counter of fractions: seconds */
 #define HISTOGRAM_BUCKETS_MAX 24
 struct quantile_sketch;
 struct histogram {
-    const double *bounds; /* upper bounds, ascending, +Inf left out; of a summary: its quantiles. NULL: none */
+    const double *
+        bounds; /* upper bounds, ascending, +Inf left out; of a summary: its quantiles. NULL: none */
     size_t bounds_count;
-    struct quantile_sketch *sketch; /* of a summary with quantiles, which needs metric_stats_init() */
+    struct quantile_sketch
+        *sketch; /* of a summary with quantiles, which needs metric_stats_init() */
     _Atomic uint64_t buckets[HISTOGRAM_BUCKETS_MAX + 1]; /* not cumulative; the last is +Inf */
     _Atomic uint64_t sum_bits;
 };
@@ -50,35 +52,64 @@ void histogram_observe(struct histogram *h, double v); /* any thread */
 /* Of what was observed in the last five to ten minutes, to 5 %; NaN: nothing was. Any thread. */
 double histogram_quantile(const struct histogram *h, double q);
 
-enum metric_type { METRIC_COUNTER, METRIC_FCOUNTER, METRIC_GAUGE, METRIC_HISTOGRAM, METRIC_SUMMARY };
+enum metric_type {
+    METRIC_COUNTER,
+    METRIC_FCOUNTER,
+    METRIC_GAUGE,
+    METRIC_HISTOGRAM,
+    METRIC_SUMMARY
+};
 #define METRIC_LABELS_MAX 8
 
 struct metric_vec; /* children by label values */
 
 struct metric_desc {
     enum metric_type type;
-    size_t offset;             /* of the counter, gauge, histogram, or of a `struct metric_vec *` */
+    size_t offset; /* of the counter, gauge, histogram, or of a `struct metric_vec *` */
     const char *name, *help;
-    const char *labels;        /* constant labels, "state=active,version=v2"; NULL: none */
-    const char *vec_labels;    /* label names of a vector, "integration,reason"; NULL: no vector */
-    const double *bounds;      /* of a histogram vector's children; quantiles of summaries */
+    const char *labels;     /* constant labels, "state=active,version=v2"; NULL: none */
+    const char *vec_labels; /* label names of a vector, "integration,reason"; NULL: no vector */
+    const double *bounds;   /* of a histogram vector's children; quantiles of summaries */
     size_t bounds_count;
 };
 #define METRIC(kind, type_, field, name_, help_, ...)                                              \
-    { .type = METRIC_##kind, .offset = offsetof(type_, field), .name = (name_), .help = (help_), .labels = "" __VA_ARGS__ }
+    { .type = METRIC_##kind,                                                                       \
+      .offset = offsetof(type_, field),                                                            \
+      .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .labels = "" __VA_ARGS__ }
 #define METRIC_VEC(kind, type_, field, name_, help_, names)                                        \
-    { .type = METRIC_##kind, .offset = offsetof(type_, field), .name = (name_), .help = (help_), .vec_labels = (names) }
+    { .type = METRIC_##kind,                                                                       \
+      .offset = offsetof(type_, field),                                                            \
+      .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .vec_labels = (names) }
 #define METRIC_HIST_VEC(type_, field, name_, help_, names, bounds_)                                \
-    { .type = METRIC_HISTOGRAM, .offset = offsetof(type_, field), .name = (name_), .help = (help_), \
-      .vec_labels = (names), .bounds = (bounds_), .bounds_count = ARRAY_LEN(bounds_) }
+    { .type = METRIC_HISTOGRAM,                                                                    \
+      .offset = offsetof(type_, field),                                                            \
+      .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .vec_labels = (names),                                                                       \
+      .bounds = (bounds_),                                                                         \
+      .bounds_count = ARRAY_LEN(bounds_) }
 
 /* Summaries with quantiles. */
 #define METRIC_QUANTILES(type_, field, name_, help_, quantiles_)                                   \
-    { .type = METRIC_SUMMARY, .offset = offsetof(type_, field), .name = (name_), .help = (help_), .labels = "", \
-      .bounds = (quantiles_), .bounds_count = ARRAY_LEN(quantiles_) }
+    { .type = METRIC_SUMMARY,                                                                      \
+      .offset = offsetof(type_, field),                                                            \
+      .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .labels = "",                                                                                \
+      .bounds = (quantiles_),                                                                      \
+      .bounds_count = ARRAY_LEN(quantiles_) }
 #define METRIC_QUANTILES_VEC(type_, field, name_, help_, names, quantiles_)                        \
-    { .type = METRIC_SUMMARY, .offset = offsetof(type_, field), .name = (name_), .help = (help_), .vec_labels = (names), \
-      .bounds = (quantiles_), .bounds_count = ARRAY_LEN(quantiles_) }
+    { .type = METRIC_SUMMARY,                                                                      \
+      .offset = offsetof(type_, field),                                                            \
+      .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .vec_labels = (names),                                                                       \
+      .bounds = (quantiles_),                                                                      \
+      .bounds_count = ARRAY_LEN(quantiles_) }
 
 /* Creates the vectors that the rows name and the histograms whose row has bounds, inside *stats; call once before the
  * stats are used. Other histograms are the owner's to init. */
@@ -97,8 +128,8 @@ struct metric_registry;
 struct metric_registry *metric_registry_new(void);
 void metric_registry_free(struct metric_registry *r);
 /* descs and stats must outlive the registry. A field may be in several tables, under as many names. collect (may be NULL) runs before the group is read. */
-void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count, void *stats,
-                         void (*collect)(void *stats, void *arg), void *arg);
+void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
+                         void *stats, void (*collect)(void *stats, void *arg), void *arg);
 
 /* Reading: the writer in expfmt/ walks families in name order; series of one family are contiguous. */
 struct metric_sample {

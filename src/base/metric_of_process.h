@@ -18,14 +18,18 @@ struct metric_of_process {
 };
 void metric_of_process_enlist(struct metric_of_process *m); /* the macro's, before main() */
 
-#define METRIC_OF_PROCESS(kind, variable_, name_, help_, ...)                                                          \
-    static struct metric_of_process variable_##_metric;                                                                \
-    __attribute__((constructor)) static void variable_##_enlist(void)                                                  \
-    {                                                                                                                  \
-        metric_of_process_enlist(&variable_##_metric);                                                                 \
-    }                                                                                                                  \
-    static struct metric_of_process variable_##_metric = {                                                             \
-        .desc = { .type = METRIC_##kind, .name = (name_), .help = (help_), .labels = "", __VA_ARGS__ }, .variable = &(variable_) }
+#define METRIC_OF_PROCESS(kind, variable_, name_, help_, ...)                                      \
+    static struct metric_of_process variable_##_metric;                                            \
+    __attribute__((constructor)) static void variable_##_enlist(void)                              \
+    {                                                                                              \
+        metric_of_process_enlist(&variable_##_metric);                                             \
+    }                                                                                              \
+    static struct metric_of_process variable_##_metric = { .desc = { .type = METRIC_##kind,        \
+                                                                     .name = (name_),              \
+                                                                     .help = (help_),              \
+                                                                     .labels = "",                 \
+                                                                     __VA_ARGS__ },                \
+                                                           .variable = &(variable_) }
 
 /* Adds those of all files that the program is linked from. Any thread. */
 void metric_registry_add_process(struct metric_registry *r);

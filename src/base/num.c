@@ -111,7 +111,8 @@ static bool parse_by_libc(struct str s, double *v)
 /* 0x1.8p3: Go wants the exponent, C does not. */
 static bool is_hex_float(struct str s)
 {
-    return str_eq_nocase(str_sub(s, 0, 2), STR("0x")) && (str_contains(s, STR("p")) || str_contains(s, STR("P")));
+    return str_eq_nocase(str_sub(s, 0, 2), STR("0x")) &&
+           (str_contains(s, STR("p")) || str_contains(s, STR("P")));
 }
 
 bool num_parse_f64(struct str s, double *v, bool *range)
@@ -125,10 +126,12 @@ bool num_parse_f64(struct str s, double *v, bool *range)
 
     if (LIKELY(finite)) {
         bool decimal = num_from_chars(body.p, body.n, &magnitude, &in_range);
-        if (UNLIKELY(!decimal || !in_range) && !((decimal || is_hex_float(body)) && parse_by_libc(body, &magnitude)))
+        if (UNLIKELY(!decimal || !in_range) &&
+            !((decimal || is_hex_float(body)) && parse_by_libc(body, &magnitude)))
             return false;
     } else if (str_eq_nocase(s, STR("nan"))) {
-        magnitude = f64_from_bits(0x7FF8000000000001ull); /* Go's NaN, which is also Prometheus's normal one */
+        magnitude = f64_from_bits(
+            0x7FF8000000000001ull); /* Go's NaN, which is also Prometheus's normal one */
     } else if (!str_eq_nocase(body, STR("inf")) && !str_eq_nocase(body, STR("infinity"))) {
         return false;
     }
@@ -142,7 +145,8 @@ bool num_parse_f64(struct str s, double *v, bool *range)
 
 bool num_parse_bool(struct str s, bool *v)
 {
-    static const char *const words[] = { "0", "1", "f", "t", "F", "T", "false", "true", "FALSE", "TRUE", "False", "True" };
+    static const char *const words[] = { "0",     "1",    "f",     "t",    "F",     "T",
+                                         "false", "true", "FALSE", "TRUE", "False", "True" };
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (str_eq(s, str_c(words[i]))) {
             *v = i % 2;

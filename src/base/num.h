@@ -10,7 +10,9 @@
 
 /* The whole text must be the number. base 0 accepts 0x 0o 0b prefixes and underscores, as Go's ParseInt(…, 0). */
 MUST_CHECK bool num_parse_i64(struct str s, int base, int64_t *v);
-MUST_CHECK bool num_parse_bool(struct str s, bool *v); /* 1, t, T, true, True, TRUE and their opposites, as strconv.ParseBool */
+MUST_CHECK bool num_parse_bool(
+    struct str s,
+    bool *v); /* 1, t, T, true, True, TRUE and their opposites, as strconv.ParseBool */
 MUST_CHECK bool num_parse_u64(struct str s, int base, uint64_t *v);
 /* Go's ParseFloat: decimal, hex floats, inf/infinity/nan in any case, underscores refused. Out of range gives ±Inf
  * and false with *range set; other failures leave *v alone. range may be NULL. */
@@ -23,7 +25,9 @@ void num_write_f64(struct buf *b, double v, char fmt, int precision);
 void num_write_json_f64(struct buf *b, double v);
 
 #define NUM_F64_MAX 32 /* bytes the shortest form 'g' can take */
-size_t num_format_f64(char out[NUM_F64_MAX], double v); /* shortest 'g' as Prometheus's text formats ('f' -1 is elsewhere) */
+size_t num_format_f64(
+    char out[NUM_F64_MAX],
+    double v); /* shortest 'g' as Prometheus's text formats ('f' -1 is elsewhere) */
 
 /* Writes the decimal digits of v without a NUL and returns the end. p must have room for 20 bytes,
  * which may be overwritten even if the text is shorter. */

@@ -142,7 +142,8 @@ bool str_starts(struct str s, struct str prefix)
 
 bool str_ends(struct str s, struct str suffix)
 {
-    return s.n >= suffix.n && (suffix.n == 0 || memcmp(s.p + (s.n - suffix.n), suffix.p, suffix.n) == 0);
+    return s.n >= suffix.n &&
+           (suffix.n == 0 || memcmp(s.p + (s.n - suffix.n), suffix.p, suffix.n) == 0);
 }
 
 size_t str_find_byte(struct str s, char c)
@@ -242,7 +243,8 @@ static uint64_t read_few(const char *p, size_t n)
 
 uint64_t str_hash(struct str s, uint64_t seed)
 {
-    const uint64_t k0 = 0xa0761d6478bd642full, k1 = 0xe7037ed1a0b428dbull, k2 = 0x8ebc6af09c88c6e3ull;
+    const uint64_t k0 = 0xa0761d6478bd642full, k1 = 0xe7037ed1a0b428dbull,
+                   k2 = 0x8ebc6af09c88c6e3ull;
     uint64_t h = seed ^ k0;
     if (s.n < 8) /* may be no bytes at all, at NULL */
         return fold(fold(read_few(s.p, s.n) ^ k1, h) ^ s.n, k2);

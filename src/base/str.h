@@ -20,7 +20,8 @@ struct str {
 #define STR(literal)      ((struct str){ "" literal, sizeof(literal) - 1 })
 #define STR_INIT(literal) { "" literal, sizeof(literal) - 1 }
 #define STR_EMPTY         ((struct str){ "", 0 })
-#define STR_ARG(s)        (int)((s).n > 65536 ? 65536 : (s).n), ((s).p ? (s).p : "") /* for "%.*s"; cut at 64 KiB */
+#define STR_ARG(s)                                                                                 \
+    (int)((s).n > 65536 ? 65536 : (s).n), ((s).p ? (s).p : "") /* for "%.*s"; cut at 64 KiB */
 
 static inline struct str str_of(const char *p, size_t n)
 {
@@ -33,22 +34,23 @@ static inline bool str_eq(struct str a, struct str b)
     return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
 }
 bool str_eq_nocase(struct str a, struct str b); /* ASCII only */
-int str_cmp(struct str a, struct str b);        /* bytes, shorter first on a tie: Go's string order */
-void str_sort(struct str *v, size_t n);         /* in that order */
+int str_cmp(struct str a, struct str b); /* bytes, shorter first on a tie: Go's string order */
+void str_sort(struct str *v, size_t n);  /* in that order */
 /* The same, but each text stays once, and of those the first `limit` (0: all). Returns how many stay. */
 size_t str_sort_unique(struct str *v, size_t n, size_t limit);
 bool str_starts(struct str s, struct str prefix);
 bool str_ends(struct str s, struct str suffix);
 
 #define STR_NPOS SIZE_MAX
-size_t str_find_byte(struct str s, char c);           /* STR_NPOS if absent */
+size_t str_find_byte(struct str s, char c); /* STR_NPOS if absent */
 size_t str_rfind_byte(struct str s, char c);
-size_t str_find(struct str s, struct str needle);     /* empty needle: 0 */
+size_t str_find(struct str s, struct str needle); /* empty needle: 0 */
 bool str_contains(struct str s, struct str needle);
 
-struct str str_from(struct str s, size_t at);         /* at past the end gives the empty str at the end of s */
-struct str str_sub(struct str s, size_t at, size_t n);/* clipped */
-struct str str_trim(struct str s);                    /* ASCII white space: space \t \n \v \f \r */
+struct str str_from(struct str s,
+                    size_t at); /* at past the end gives the empty str at the end of s */
+struct str str_sub(struct str s, size_t at, size_t n); /* clipped */
+struct str str_trim(struct str s);                     /* ASCII white space: space \t \n \v \f \r */
 struct str str_trim_set(struct str s, struct str set);
 
 /* A borrowed list of texts. v is NULL where the list is absent, which is not the same as empty for some readers. */
@@ -56,7 +58,8 @@ struct str_list {
     const struct str *v;
     size_t n;
 };
-size_t str_index(const struct str *v, size_t n, struct str s); /* of the first that equals s; n if none does */
+size_t str_index(const struct str *v, size_t n,
+                 struct str s); /* of the first that equals s; n if none does */
 bool str_among(const struct str *v, size_t n, struct str s);
 bool str_list_has(const struct str_list *l, struct str s);
 bool str_is_one_of(struct str s, const char *const *words); /* which end with NULL */

@@ -101,7 +101,9 @@ sym symtab_intern(struct symtab *t, struct str s)
         slot = find_slot(t, s, hash);
     }
     uint32_t id = new_entry(t);
-    t->entries[id] = (struct symtab_entry){ .p = mem_dup(s.p, s.n), .n = u32_from_size(s.n), .count = 1, .hash = hash };
+    t->entries[id] = (struct symtab_entry){
+        .p = mem_dup(s.p, s.n), .n = u32_from_size(s.n), .count = 1, .hash = hash
+    };
     t->index[slot] = id;
     t->count++;
     return id;

@@ -15,18 +15,18 @@ struct symtab;
 
 struct symtab *symtab_new(void);
 void symtab_free(struct symtab *t);
-sym symtab_intern(struct symtab *t, struct str s);    /* takes a reference */
-sym symtab_find(const struct symtab *t, struct str s);/* no reference; UINT32_MAX if absent */
-void symtab_retain(struct symtab *t, sym s); /* one more reference to what is held */
+sym symtab_intern(struct symtab *t, struct str s);     /* takes a reference */
+sym symtab_find(const struct symtab *t, struct str s); /* no reference; UINT32_MAX if absent */
+void symtab_retain(struct symtab *t, sym s);           /* one more reference to what is held */
 void symtab_release(struct symtab *t, sym s);
 struct str symtab_str(const struct symtab *t, sym s); /* valid while the reference is held */
 size_t symtab_count(const struct symtab *t);
 
 /* For who wants many texts at once: the entries by sym, valid until the next symtab_intern(). */
 struct symtab_entry {
-    char *p;         /* owned */
+    char *p; /* owned */
     uint32_t n;
-    uint32_t count;  /* references; 0: free */
+    uint32_t count; /* references; 0: free */
     uint32_t hash;
     uint32_t next_free;
 };

@@ -194,13 +194,14 @@ bool rune_is_white_space(rune r)
 {
     if (r < 0x80)
         return r == ' ' || (r >= '\t' && r <= '\r');
-    return r == 0x85 || r == 0xA0 || r == 0x1680 || (r >= 0x2000 && r <= 0x200A) || r == 0x2028 || r == 0x2029 ||
-           r == 0x202F || r == 0x205F || r == 0x3000;
+    return r == 0x85 || r == 0xA0 || r == 0x1680 || (r >= 0x2000 && r <= 0x200A) || r == 0x2028 ||
+           r == 0x2029 || r == 0x202F || r == 0x205F || r == 0x3000;
 }
 
 /* Go's quoting */
 
-static const struct str escape_letters = STR_INIT("abfnrtv\\"), escaped_bytes = STR_INIT("\a\b\f\n\r\t\v\\");
+static const struct str escape_letters = STR_INIT("abfnrtv\\"),
+                        escaped_bytes = STR_INIT("\a\b\f\n\r\t\v\\");
 
 static void hex_escape(struct buf *b, char kind, uint32_t v, int digits)
 {
@@ -292,8 +293,8 @@ static bool unescape(struct buf *b, struct str *s, char quote)
     size_t count = c == 'U' ? 8 : c == 'u' ? 4 : c == 'x' ? 2 : 3;
     struct str digits = str_sub(*s, is_hex, count);
     uint64_t v;
-    if (digits.n < count || !num_parse_u64(digits, is_hex ? 16 : 8, &v) || v > (is_rune ? 0x10FFFFu : 0xFFu) ||
-        (v >= 0xD800 && v <= 0xDFFF))
+    if (digits.n < count || !num_parse_u64(digits, is_hex ? 16 : 8, &v) ||
+        v > (is_rune ? 0x10FFFFu : 0xFFu) || (v >= 0xD800 && v <= 0xDFFF))
         return false;
     if (is_rune)
         utf8_append(b, (rune)v);

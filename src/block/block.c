@@ -47,7 +47,8 @@ static uint64_t small_file_bytes(struct block *b, const char *name)
 {
     struct fs_stat st;
     struct err ignored;
-    return b->fs->stat(b->fs, PATH("%s/%s", b->dir.text.p, name), &st, &ignored) ? st.size_bytes : 0;
+    return b->fs->stat(b->fs, PATH("%s/%s", b->dir.text.p, name), &st, &ignored) ? st.size_bytes
+                                                                                 : 0;
 }
 
 struct block *block_open(struct fs *fs, struct str dir, struct err *err)
@@ -62,7 +63,8 @@ struct block *block_open(struct fs *fs, struct str dir, struct err *err)
     bool opened = ok;
     ok = ok && file_map_open(&b->index_file, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
          index_reader_open(&b->index, b->index_file.map.p, b->index_file.map.n, err) &&
-         segments_open(&b->chunks, fs, dir, err) && tombstones_read(fs, dir, &b->tombstones->t, err);
+         segments_open(&b->chunks, fs, dir, err) &&
+         tombstones_read(fs, dir, &b->tombstones->t, err);
     if (ok) {
         b->size_bytes = b->index_file.map.n + b->chunks.bytes + small_file_bytes(b, NAME_META) +
                         small_file_bytes(b, NAME_TOMBSTONES);
@@ -110,7 +112,8 @@ static bool narrow_to_series(const struct index_series *series, struct interval 
     return range->mint <= range->maxt;
 }
 
-bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt, bool *changed, struct err *err)
+bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt,
+                  bool *changed, struct err *err)
 {
     struct arena a;
     struct shared_tombstones *old = block_tombstones(b), *fresh = shared_new();
@@ -136,7 +139,8 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
     if (ok && *changed) {
         struct str dir = buf_view(&b->dir.text);
         b->meta.stats.tombstones = tombstones_count(&fresh->t);
-        ok = tombstones_write(b->fs, dir, &fresh->t, err) && block_meta_write(b->fs, dir, &b->meta, err);
+        ok = tombstones_write(b->fs, dir, &fresh->t, err) &&
+             block_meta_write(b->fs, dir, &b->meta, err);
     }
     if (ok && *changed) {
         lock_take(&b->tombstones_lock);

@@ -32,7 +32,7 @@ struct block {
     struct segments_reader chunks;
     struct lock tombstones_lock;
     struct shared_tombstones *tombstones;
-    uint64_t size_bytes; /* of all files */
+    uint64_t size_bytes;  /* of all files */
     _Atomic bool damaged; /* a querier has found it so */
 };
 /* Opens <dir>; ERR_CORRUPT where a checksum or a bound is broken. */
@@ -43,8 +43,8 @@ void block_release(struct block *b);
 struct shared_tombstones *block_tombstones(struct block *b); /* retained; tombstones_release() */
 void tombstones_release(struct shared_tombstones *t);
 /* Marks what the matchers accept in [mint, maxt] as deleted; both files are rewritten. *changed says whether any was. */
-MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt, bool *changed,
-                             struct err *err);
+MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt,
+                             bool *changed, struct err *err);
 
 /* A view of the block for one query; holds a count until it is closed. Never fails. */
 struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt);
@@ -64,14 +64,17 @@ struct block_writer {
     struct index_chunk *index_chunks;
     size_t capacity;
 };
-MUST_CHECK bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent, const struct ulid *ulid,
-                                  const struct str *symbols, size_t symbols_count, struct err *err);
+MUST_CHECK bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
+                                  const struct ulid *ulid, const struct str *symbols,
+                                  size_t symbols_count, struct err *err);
 /* Next series in label order, chunks in order of time; a series without chunks is not written. */
-MUST_CHECK bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t labels_count,
-                                    const struct encoded_chunk *chunks, size_t chunks_count, struct err *err);
+MUST_CHECK bool block_writer_series(struct block_writer *w, const uint32_t *symbols,
+                                    size_t labels_count, const struct encoded_chunk *chunks,
+                                    size_t chunks_count, struct err *err);
 /* Completes the block and moves it into place; meta->stats is filled in. *written is false, and nothing stays on disk, if
  * no sample was written. */
-MUST_CHECK bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written, struct err *err);
+MUST_CHECK bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written,
+                                    struct err *err);
 void block_writer_abandon(struct block_writer *w); /* removes what was written; fine after finish */
 
 #endif

@@ -27,7 +27,7 @@ struct source {
     struct index_series series;
     struct segments_scan scan;
     size_t index_passed; /* bytes whose pages were given back */
-    uint32_t *labels;  /* of the current series, as numbers */
+    uint32_t *labels;    /* of the current series, as numbers */
     size_t labels_capacity;
     bool more;
 };
@@ -91,7 +91,8 @@ static int by_text(const void *a, const void *b)
 
 static bool number_of_text(const struct merge *m, struct str text, uint32_t *number)
 {
-    const struct str *found = m->texts_count ? bsearch(&text, m->texts, m->texts_count, sizeof text, by_text) : NULL;
+    const struct str *found =
+        m->texts_count ? bsearch(&text, m->texts, m->texts_count, sizeof text, by_text) : NULL;
     if (found)
         *number = (uint32_t)(found - m->texts);
     return found != NULL;
@@ -141,12 +142,15 @@ static bool advance(const struct merge *m, struct source *s, struct err *err)
 
 static int compare(const struct source *a, const struct source *b)
 {
-    size_t n = 2 * (a->series.labels_count < b->series.labels_count ? a->series.labels_count : b->series.labels_count);
+    size_t n = 2 * (a->series.labels_count < b->series.labels_count ? a->series.labels_count
+                                                                    : b->series.labels_count);
     for (size_t i = 0; i < n; i++) {
         if (a->labels[i] != b->labels[i])
             return a->labels[i] < b->labels[i] ? -1 : 1;
     }
-    return a->series.labels_count < b->series.labels_count ? -1 : a->series.labels_count > b->series.labels_count;
+    return a->series.labels_count < b->series.labels_count
+               ? -1
+               : a->series.labels_count > b->series.labels_count;
 }
 
 static bool open_sources(struct merge *m, struct err *err)
@@ -173,8 +177,11 @@ static bool take_chunks(struct merge *m, struct source *s, struct err *err)
         struct chunk_bytes data;
         if (intervals_contain(gone, c->mint, c->maxt))
             continue;
-        if (m->options->keeps_all && (c->mint < m->mint || c->maxt > m->maxt + 1)) /* old blocks include their last millisecond */
-            return err_set(err, ERR_CORRUPT, "block %s has a chunk outside of its time", s->block->meta.ulid.text);
+        if (m->options->keeps_all &&
+            (c->mint < m->mint ||
+             c->maxt > m->maxt + 1)) /* old blocks include their last millisecond */
+            return err_set(err, ERR_CORRUPT, "block %s has a chunk outside of its time",
+                           s->block->meta.ulid.text);
         if (!segments_chunk(&s->block->chunks, c->ref, &data, err))
             return err_wrap(err, "block %s", s->block->meta.ulid.text);
         if (m->found.n == before) /* the bytes of this series are still wanted */
@@ -192,10 +199,12 @@ static bool write_series(struct merge *m, const struct source *labels, struct er
 {
     const struct compact_options *o = m->options;
     const struct chunk_list *chunks = o->rewrite ? &m->rewritten : &m->settled;
-    if (!chunks_settle_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt, RAW_MERGE_LIMITS, &m->settled, err) ||
+    if (!chunks_settle_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt,
+                            RAW_MERGE_LIMITS, &m->settled, err) ||
         (o->rewrite && !o->rewrite(o->arg, &m->settled, &m->rewritten, err)))
         return false;
-    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v, chunks->n, err);
+    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v,
+                               chunks->n, err);
 }
 
 /* The least series of all sources; its chunks of every source that has it. */
@@ -218,7 +227,8 @@ static bool merge_next(struct merge *m, bool *more, struct err *err)
     }
     if (!write_series(m, least, err))
         return false;
-    for (size_t i = 0; i < m->n; i++) { /* the least itself last: it is what the others are compared with */
+    for (size_t i = 0; i < m->n;
+         i++) { /* the least itself last: it is what the others are compared with */
         struct source *s = &m->v[i];
         if (s != least && s->more && compare(s, least) == 0 && !advance(m, s, err))
             return false;
@@ -257,15 +267,17 @@ static void merge_deinit(struct merge *m)
     arena_deinit(&m->arena);
 }
 
-bool compact_blocks(struct fs *fs, struct str parent, struct block **blocks, size_t n, struct block_meta *meta,
-                    const _Atomic bool *stop, bool *written, struct err *err)
+bool compact_blocks(struct fs *fs, struct str parent, struct block **blocks, size_t n,
+                    struct block_meta *meta, const _Atomic bool *stop, bool *written,
+                    struct err *err)
 {
     const struct compact_options o = { .stop = stop };
     return compact_blocks_with(fs, parent, blocks, n, meta, &o, written, err);
 }
 
-bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks, size_t n, struct block_meta *meta,
-                         const struct compact_options *o, bool *written, struct err *err)
+bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks, size_t n,
+                         struct block_meta *meta, const struct compact_options *o, bool *written,
+                         struct err *err)
 {
     struct merge m = { .n = n, .mint = meta->mint, .maxt = meta->maxt - 1, .options = o };
     m.v = mem_alloc_array(n, sizeof *m.v);
@@ -280,7 +292,8 @@ bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks
     *written = false;
     bool ok = merge_symbols(&m, err) &&
               block_writer_open(&m.writer, fs, parent, &meta->ulid, m.texts, m.texts_count, err);
-    ok = ok && open_sources(&m, err) && merge_all(&m, err) && block_writer_finish(&m.writer, meta, written, err);
+    ok = ok && open_sources(&m, err) && merge_all(&m, err) &&
+         block_writer_finish(&m.writer, meta, written, err);
     block_writer_abandon(&m.writer);
     merge_deinit(&m);
     return ok;
@@ -288,7 +301,9 @@ bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks
 
 void compact_meta(struct block **blocks, size_t n, const struct ulid *ulid, struct block_meta *meta)
 {
-    *meta = (struct block_meta){ .ulid = *ulid, .mint = INT64_MAX, .maxt = INT64_MIN, .from_out_of_order = true };
+    *meta = (struct block_meta){
+        .ulid = *ulid, .mint = INT64_MAX, .maxt = INT64_MIN, .from_out_of_order = true
+    };
     for (size_t i = 0; i < n; i++) {
         const struct block_meta *m = &blocks[i]->meta;
         meta->mint = m->mint < meta->mint ? m->mint : meta->mint;

@@ -7,7 +7,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define AROUND_BYTES (256u << 10) /* before a page that is read: the system may map them again with it */
+#define AROUND_BYTES                                                                               \
+    (256u << 10) /* before a page that is read: the system may map them again with it */
 
 struct str path_print(char out[PATH_BYTES], const char *fmt, ...)
 {
@@ -42,7 +43,8 @@ bool file_out_open(struct file_out *o, struct fs *fs, struct str path, struct er
 static void file_out_flush(struct file_out *o)
 {
     ASSERT(o->file != NULL);
-    if (o->pending.n && o->err.code == ERR_NONE && o->fs->write(o->fs, o->file, o->at, o->pending.p, o->pending.n, &o->err))
+    if (o->pending.n && o->err.code == ERR_NONE &&
+        o->fs->write(o->fs, o->file, o->at, o->pending.p, o->pending.n, &o->err))
         o->at += o->pending.n;
     buf_reset(&o->pending);
 }
@@ -59,7 +61,8 @@ struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n)
     size_t got = 0;
     if (at + n > o->at)
         file_out_flush(o);
-    if (o->err.code == ERR_NONE && o->fs->read(o->fs, o->file, at, p, n, &got, &o->err) && got < n && at + got < o->at)
+    if (o->err.code == ERR_NONE && o->fs->read(o->fs, o->file, at, p, n, &got, &o->err) &&
+        got < n && at + got < o->at)
         err_set(&o->err, ERR_IO, "a file is shorter than what was written to it");
     return o->err.code == ERR_NONE ? str_of(p, got) : STR_EMPTY;
 }

@@ -6,21 +6,21 @@
 #include "base/buf.h"
 #include "base/fs.h"
 
-#define NAME_WAL             "wal"
-#define NAME_WBL             "wbl"
-#define NAME_CHUNKS_HEAD     "chunks_head"
-#define NAME_LOCK            "lock"
-#define NAME_META            "meta.json"
-#define NAME_INDEX           "index"
-#define NAME_TOMBSTONES      "tombstones"
-#define NAME_CHUNKS          "chunks"
-#define NAME_SNAPSHOTS       "snapshots"
-#define NAME_CHECKPOINT      "checkpoint."
-#define NAME_CHUNK_SNAPSHOT  "chunk_snapshot."
-#define NAME_SERIES_STATE    "series_state.json"
-#define SUFFIX_CREATION      ".tmp-for-creation"
-#define SUFFIX_DELETION      ".tmp-for-deletion"
-#define SUFFIX_TMP           ".tmp"
+#define NAME_WAL            "wal"
+#define NAME_WBL            "wbl"
+#define NAME_CHUNKS_HEAD    "chunks_head"
+#define NAME_LOCK           "lock"
+#define NAME_META           "meta.json"
+#define NAME_INDEX          "index"
+#define NAME_TOMBSTONES     "tombstones"
+#define NAME_CHUNKS         "chunks"
+#define NAME_SNAPSHOTS      "snapshots"
+#define NAME_CHECKPOINT     "checkpoint."
+#define NAME_CHUNK_SNAPSHOT "chunk_snapshot."
+#define NAME_SERIES_STATE   "series_state.json"
+#define SUFFIX_CREATION     ".tmp-for-creation"
+#define SUFFIX_DELETION     ".tmp-for-deletion"
+#define SUFFIX_TMP          ".tmp"
 
 /* A path for the moment, as printf() makes it: NUL-terminated, and valid to the end of the enclosing block. One that is too long is
  * cut at a length that the system still refuses. */
@@ -40,13 +40,14 @@ struct file_out {
     struct fs *fs;
     struct fs_file *file;
     struct buf pending;
-    uint64_t at;    /* bytes that are in the file */
+    uint64_t at; /* bytes that are in the file */
     size_t buffer_bytes;
     struct err err; /* code ERR_NONE: fine */
 };
 #define FILE_OUT_BUFFER (128u << 10)
 
-MUST_CHECK bool file_out_open(struct file_out *o, struct fs *fs, struct str path, struct err *err); /* created or cut */
+MUST_CHECK bool file_out_open(struct file_out *o, struct fs *fs, struct str path,
+                              struct err *err); /* created or cut */
 static inline uint64_t file_out_size(const struct file_out *o)
 {
     return o->at + o->pending.n;
@@ -69,7 +70,7 @@ MUST_CHECK bool file_map_open(struct file_map *m, struct fs *fs, struct str path
 /* The pages of [from, upto) may leave the process; `upto` is cut at the file's end. */
 void file_map_forget(const struct file_map *m, uint64_t from, uint64_t upto);
 void file_map_detach(struct file_map *m); /* closes the file; the mapping stays */
-void file_map_close(struct file_map *m); /* fine if not open */
+void file_map_close(struct file_map *m);  /* fine if not open */
 
 /* Walks the names that fs->list gave: "a\0b\0". */
 bool names_next(struct str *rest, struct str *name);

@@ -22,7 +22,12 @@ static const struct {
 
 struct block_meta block_meta_first(struct ulid u, int64_t mint, int64_t maxt)
 {
-    return (struct block_meta){ .ulid = u, .mint = mint, .maxt = maxt, .level = 1, .sources = mem_dup(&u, sizeof u), .sources_count = 1 };
+    return (struct block_meta){ .ulid = u,
+                                .mint = mint,
+                                .maxt = maxt,
+                                .level = 1,
+                                .sources = mem_dup(&u, sizeof u),
+                                .sources_count = 1 };
 }
 
 void block_meta_deinit(struct block_meta *m)
@@ -82,7 +87,8 @@ static void put_stats(struct buf *b, const struct block_stats *s)
     for (size_t i = 0; i < ARRAY_LEN(stats); i++) {
         const uint64_t *v = (const void *)((const char *)s + stats[i].offset);
         if (*v)
-            buf_printf(b, "%s\n\t\t\"%s\": %llu", any ? "," : "", stats[i].name, (unsigned long long)*v);
+            buf_printf(b, "%s\n\t\t\"%s\": %llu", any ? "," : "", stats[i].name,
+                       (unsigned long long)*v);
         any |= *v != 0;
     }
     buf_c(b, any ? "\n\t},\n" : "},\n");
@@ -113,7 +119,9 @@ static void put_parents(struct buf *b, const struct block_meta *m)
     buf_c(b, ",\n\t\t\"parents\": [");
     for (size_t i = 0; i < m->parents_count; i++) {
         const struct block_parent *p = &m->parents[i];
-        buf_printf(b, "%s\n\t\t\t{\n\t\t\t\t\"ulid\": \"%s\",\n\t\t\t\t\"minTime\": %lld,\n\t\t\t\t\"maxTime\": %lld\n\t\t\t}",
+        buf_printf(b,
+                   "%s\n\t\t\t{\n\t\t\t\t\"ulid\": \"%s\",\n\t\t\t\t\"minTime\": "
+                   "%lld,\n\t\t\t\t\"maxTime\": %lld\n\t\t\t}",
                    i ? "," : "", p->ulid.text, (long long)p->mint, (long long)p->maxt);
     }
     buf_c(b, "\n\t\t]");
@@ -121,8 +129,8 @@ static void put_parents(struct buf *b, const struct block_meta *m)
 
 void block_meta_encode(const struct block_meta *m, struct buf *b)
 {
-    buf_printf(b, "{\n\t\"ulid\": \"%s\",\n\t\"minTime\": %lld,\n\t\"maxTime\": %lld,\n", m->ulid.text, (long long)m->mint,
-               (long long)m->maxt);
+    buf_printf(b, "{\n\t\"ulid\": \"%s\",\n\t\"minTime\": %lld,\n\t\"maxTime\": %lld,\n",
+               m->ulid.text, (long long)m->mint, (long long)m->maxt);
     put_stats(b, &m->stats);
     buf_printf(b, "\t\"compaction\": {\n\t\t\"level\": %d", m->level);
     if (m->sources_count) {
@@ -185,7 +193,9 @@ static void read_parents(struct json_reader *r, struct block_meta *m)
     if (jr_take_null(r) || !jr_array(r))
         return;
     while (jr_element(r) && m->parents_count < META_SOURCES_MAX) {
-        struct block_meta p = { .ulid = { "00000000000000000000000000" } }; /* what upstream takes an absent one for */
+        struct block_meta p = {
+            .ulid = { "00000000000000000000000000" }
+        }; /* what upstream takes an absent one for */
         jr_object(r);
         while (jr_member(r, &key)) {
             if (str_eq(key, STR("ulid")))
@@ -248,7 +258,8 @@ static void put_extra(struct buf *extra, struct str name, struct str json)
 }
 
 /* The value of an unknown member; the others are appended to `others`, which may be NULL. */
-static bool split_extra(const struct block_meta *m, struct str name, struct str *json, struct buf *others)
+static bool split_extra(const struct block_meta *m, struct str name, struct str *json,
+                        struct buf *others)
 {
     struct arena a;
     struct json_reader r;
@@ -327,7 +338,8 @@ bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m, struct
 {
     struct buf json = { 0 };
     struct str p = PATH("%.*s/" NAME_META, STR_ARG(dir));
-    bool ok = fs_read_file(fs, p, META_BYTES_MAX, &json, err) && block_meta_decode(buf_view(&json), m, err);
+    bool ok = fs_read_file(fs, p, META_BYTES_MAX, &json, err) &&
+              block_meta_decode(buf_view(&json), m, err);
     if (!ok)
         err_wrap(err, "read %.*s", STR_ARG(p));
     buf_deinit(&json);

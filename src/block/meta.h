@@ -48,11 +48,14 @@ static inline bool block_meta_is_in_order(const struct block_meta *m)
 
 /* One unknown member: its value as JSON, valid until the next change. False: there is none. */
 bool block_meta_extra(const struct block_meta *m, struct str name, struct str *json);
-void block_meta_set_extra(struct block_meta *m, struct str name, struct str json); /* replaced, or put last */
+void block_meta_set_extra(struct block_meta *m, struct str name,
+                          struct str json); /* replaced, or put last */
 
 void block_meta_encode(const struct block_meta *m, struct buf *out);
 MUST_CHECK bool block_meta_decode(struct str json, struct block_meta *m, struct err *err);
-MUST_CHECK bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m, struct err *err);
-MUST_CHECK bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *m, struct err *err);
+MUST_CHECK bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m,
+                                struct err *err);
+MUST_CHECK bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *m,
+                                 struct err *err);
 
 #endif

@@ -35,8 +35,9 @@ struct block_set {
     struct series_set base;
     struct block_querier *q;
     struct postings *postings;
-    size_t left;          /* of the limit */
-    struct series *ahead; /* the next one: its first chunk is on its way from memory while this one is read */
+    size_t left; /* of the limit */
+    struct series
+        *ahead; /* the next one: its first chunk is on its way from memory while this one is read */
     struct room {
         void *p;
         size_t bytes;
@@ -53,7 +54,8 @@ static bool unreadable(const struct block_querier *q, struct err *err)
 
 /* ---- a series ---- */
 
-static bool series_columns(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool series_columns(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                           struct err *err)
 {
     struct block_series *s = container_of(base, struct block_series, base);
     size_t n0 = out->n, hn0 = out->hn;
@@ -75,8 +77,8 @@ static bool series_columns(struct series *base, int64_t mint, int64_t maxt, stru
     return true;
 }
 
-static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
-                           struct err *err)
+static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                           void *arg, struct err *err)
 {
     struct block_series *s = container_of(base, struct block_series, base);
     for (size_t i = 0; i < s->chunks_count; i++) {
@@ -88,8 +90,9 @@ static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chun
             return unreadable(s->q, err);
         segments_prefetch(&s->q->block->chunks, c->ref + segments_chunk_bytes(&data));
         struct encoded_chunk e = { c->mint, c->maxt, data.encoding, data.bytes };
-        bool ok = intervals_overlap(s->gone, c->mint, c->maxt) ? chunk_without(&e, s->gone, visit, arg, err)
-                                                               : visit(arg, &e, err);
+        bool ok = intervals_overlap(s->gone, c->mint, c->maxt)
+                      ? chunk_without(&e, s->gone, visit, arg, err)
+                      : visit(arg, &e, err);
         if (!ok)
             return false;
     }
@@ -106,7 +109,8 @@ static bool out_of_memory(struct err *err)
 }
 
 /* The chunks of q->scratch that touch the range; none if they are all gone. */
-static size_t chunks_in_range(const struct block_querier *q, const struct intervals *gone, const struct index_chunk **first)
+static size_t chunks_in_range(const struct block_querier *q, const struct intervals *gone,
+                              const struct index_chunk **first)
 {
     const struct index_chunk *from = q->scratch.chunks, *to = from + q->scratch.chunks_count;
     while (from < to && from->maxt < q->base.mint)
@@ -149,13 +153,17 @@ static bool find_series(struct block_set *set, struct series **out, struct err *
     }
     segments_prefetch(&q->block->chunks, chunks->ref);
     const size_t labels = q->scratch.labels_count, labels_bytes = labels * sizeof(struct label);
-    struct block_series *s = series_room(set, sizeof *s + n * sizeof *chunks + (q->lends_labels ? 0 : labels_bytes));
+    struct block_series *s =
+        series_room(set, sizeof *s + n * sizeof *chunks + (q->lends_labels ? 0 : labels_bytes));
     if (!s)
         return out_of_memory(err);
     if (q->lends_labels)
         MEM_RESERVE(q->lent, q->lent_capacity, labels + 1);
     struct label *v = q->lends_labels ? q->lent : (struct label *)(s->chunks + n);
-    *s = (struct block_series){ .base = { .ops = &series_ops, .labels = { v, labels } }, .q = q, .gone = gone, .chunks_count = n };
+    *s = (struct block_series){ .base = { .ops = &series_ops, .labels = { v, labels } },
+                                .q = q,
+                                .gone = gone,
+                                .chunks_count = n };
     memcpy(s->chunks, chunks, n * sizeof *chunks);
     set->left--;
     *out = &s->base;
@@ -178,15 +186,16 @@ static struct block_querier *querier_of(struct querier *q)
     return container_of(q, struct block_querier, base);
 }
 
-static bool block_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints,
-                         struct series_set **out, struct err *err)
+static bool block_select(struct querier *base, const struct matchers *ms,
+                         const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     struct block_querier *q = querier_of(base);
     struct postings *p = postings_for_matchers(&q->block->index.source, base->arena, ms, err);
     if (!p)
         return unreadable(q, err);
     struct block_set *set = ARENA_NEW(base->arena, struct block_set);
-    *set = (struct block_set){ .base = { .ops = &set_ops }, .q = q, .postings = p, .left = SIZE_MAX };
+    *set =
+        (struct block_set){ .base = { .ops = &set_ops }, .q = q, .postings = p, .left = SIZE_MAX };
     if (hints && hints->limit)
         set->left = hints->limit;
     *out = &set->base;
@@ -197,15 +206,16 @@ static bool block_select(struct querier *base, const struct matchers *ms, const 
 
 struct values_walk {
     struct block_querier *q;
-    const struct matchers *ms;  /* those on the name itself */
+    const struct matchers *ms; /* those on the name itself */
     struct str name;
-    const uint32_t *refs;       /* what the other matchers accept; NULL: all */
+    const uint32_t *refs; /* what the other matchers accept; NULL: all */
     size_t refs_count, limit, capacity;
     struct strs *out;
     struct err err;
 };
 
-static bool strs_push(struct arena *a, struct strs *s, size_t *capacity, struct str v, struct err *err)
+static bool strs_push(struct arena *a, struct strs *s, size_t *capacity, struct str v,
+                      struct err *err)
 {
     if (s->n == *capacity) {
         size_t more = *capacity ? *capacity * 2 : 64;
@@ -241,11 +251,13 @@ static bool values_visit(void *arg, struct str value, uint64_t list_at)
         if (!postings_next(postings_and(a, pair, 2)))
             return true;
     }
-    return strs_push(q->base.arena, w->out, &w->capacity, value, &w->err) && (w->limit == 0 || w->out->n < w->limit);
+    return strs_push(q->base.arena, w->out, &w->capacity, value, &w->err) &&
+           (w->limit == 0 || w->out->n < w->limit);
 }
 
 /* Numbers of all series that the matchers accept. */
-static bool matching_refs(struct block_querier *q, const struct matchers *ms, uint32_t **refs, size_t *n, struct err *err)
+static bool matching_refs(struct block_querier *q, const struct matchers *ms, uint32_t **refs,
+                          size_t *n, struct err *err)
 {
     struct postings *p = postings_for_matchers(&q->block->index.source, q->base.arena, ms, err);
     if (!p)
@@ -259,12 +271,14 @@ static bool matching_refs(struct block_querier *q, const struct matchers *ms, ui
     return true;
 }
 
-static bool block_label_values(struct querier *base, struct str name, const struct matchers *ms, size_t limit,
-                               struct strs *out, struct err *err)
+static bool block_label_values(struct querier *base, struct str name, const struct matchers *ms,
+                               size_t limit, struct strs *out, struct err *err)
 {
     static const struct matchers none = { 0 };
     struct block_querier *q = querier_of(base);
-    struct values_walk w = { .q = q, .ms = ms ? ms : &none, .name = name, .limit = limit, .out = out };
+    struct values_walk w = {
+        .q = q, .ms = ms ? ms : &none, .name = name, .limit = limit, .out = out
+    };
     uint32_t *refs = NULL;
     bool others = false;
     *out = (struct strs){ 0 };
@@ -282,7 +296,8 @@ static bool block_label_values(struct querier *base, struct str name, const stru
     return w.err.code == ERR_NONE || err_copy(err, &w.err);
 }
 
-static bool names_of_series(struct block_querier *q, const struct matchers *ms, struct strs *out, struct err *err)
+static bool names_of_series(struct block_querier *q, const struct matchers *ms, struct strs *out,
+                            struct err *err)
 {
     const struct index_reader *ix = &q->block->index;
     struct postings *p = postings_for_matchers(&q->block->index.source, q->base.arena, ms, err);
@@ -298,16 +313,18 @@ static bool names_of_series(struct block_querier *q, const struct matchers *ms, 
                 continue;
             if (symbol < seen_bits)
                 seen[symbol / 64] |= UINT64_C(1) << (symbol % 64);
-            ok = index_symbol(ix, symbol, &text, err) && strs_push(q->base.arena, out, &capacity, text, err);
+            ok = index_symbol(ix, symbol, &text, err) &&
+                 strs_push(q->base.arena, out, &capacity, text, err);
         }
     }
     mem_free(seen);
-    out->n = ok ? str_sort_unique(out->v, out->n, 0) : 0; /* version 1 symbols are offsets: not caught above */
+    out->n = ok ? str_sort_unique(out->v, out->n, 0)
+                : 0; /* version 1 symbols are offsets: not caught above */
     return ok;
 }
 
-static bool block_label_names(struct querier *base, const struct matchers *ms, size_t limit, struct strs *out,
-                              struct err *err)
+static bool block_label_names(struct querier *base, const struct matchers *ms, size_t limit,
+                              struct strs *out, struct err *err)
 {
     struct block_querier *q = querier_of(base);
     const struct index_reader *ix = &q->block->index;
@@ -351,7 +368,8 @@ struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, in
         .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
         .block = block_retain(b),
         .tombstones = block_tombstones(b),
-        .scan.trail_bytes = maxt >= mint && (uint64_t)maxt - (uint64_t)mint <= GLANCE_MS ? GLANCE_TRAIL_BYTES : 0,
+        .scan.trail_bytes =
+            maxt >= mint && (uint64_t)maxt - (uint64_t)mint <= GLANCE_MS ? GLANCE_TRAIL_BYTES : 0,
     };
     return &q->base;
 }

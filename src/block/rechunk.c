@@ -27,8 +27,8 @@ static bool kept(int64_t t, int64_t mint, int64_t maxt, const struct intervals *
     return t >= mint && t <= maxt && !(gone && intervals_contain(gone, t, t));
 }
 
-static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t maxt, const struct intervals *gone,
-                          struct raw_samples *out, struct err *err)
+static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
+                          const struct intervals *gone, struct raw_samples *out, struct err *err)
 {
     struct columns *columns = &out->decoded;
     columns_reset(columns);
@@ -42,8 +42,9 @@ static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t m
     return true;
 }
 
-bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt, const struct intervals *gone, struct arena *a,
-                struct raw_samples *out, struct err *err)
+bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
+                const struct intervals *gone, struct arena *a, struct raw_samples *out,
+                struct err *err)
 {
     struct histogram_reader r;
     struct err own = { 0 };
@@ -86,7 +87,8 @@ void raw_forget_hint(struct raw_sample *s, struct arena *a)
     }
 }
 
-void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *a, struct raw_samples *out)
+void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
+               struct raw_samples *out)
 {
     ASSERT(out != x && out != y);
     size_t i = 0, j = 0;
@@ -142,7 +144,8 @@ static bool is_full(const struct encoder *e)
         return true;
     if (e->encoding == CHUNK_XOR)
         return e->limits.float_bytes && xor_bytes(&e->floats.state) > e->limits.float_bytes;
-    return e->limits.histogram_bytes && histogram_chunk_bytes(&e->histogram) >= e->limits.histogram_bytes &&
+    return e->limits.histogram_bytes &&
+           histogram_chunk_bytes(&e->histogram) >= e->limits.histogram_bytes &&
            n > e->limits.histogram_samples;
 }
 
@@ -161,7 +164,8 @@ static bool put_histogram(struct encoder *e, const struct raw_sample *s, struct 
     return true;
 }
 
-bool raw_encode(const struct raw_samples *samples, struct raw_limits limits, chunk_visit *visit, void *arg, struct err *err)
+bool raw_encode(const struct raw_samples *samples, struct raw_limits limits, chunk_visit *visit,
+                void *arg, struct err *err)
 {
     struct encoder e = { .limits = limits, .visit = visit, .arg = arg };
     bool ok = true;
@@ -187,8 +191,8 @@ bool raw_encode(const struct raw_samples *samples, struct raw_limits limits, chu
     return ok;
 }
 
-bool chunk_without(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit, void *arg,
-                   struct err *err)
+bool chunk_without(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit,
+                   void *arg, struct err *err)
 {
     struct raw_samples samples = { 0 };
     struct arena a;
@@ -229,7 +233,8 @@ static void sort_chunks(struct chunk_list *l)
     for (size_t i = 1; i < l->n; i++) { /* nearly sorted: runs of a few sources */
         struct encoded_chunk c = l->v[i];
         size_t at = i;
-        while (at > 0 && (l->v[at - 1].mint > c.mint || (l->v[at - 1].mint == c.mint && l->v[at - 1].maxt > c.maxt))) {
+        while (at > 0 && (l->v[at - 1].mint > c.mint ||
+                          (l->v[at - 1].mint == c.mint && l->v[at - 1].maxt > c.maxt))) {
             l->v[at] = l->v[at - 1];
             at--;
         }
@@ -239,12 +244,14 @@ static void sort_chunks(struct chunk_list *l)
 
 static bool same_chunk(const struct encoded_chunk *a, const struct encoded_chunk *b)
 {
-    return a->mint == b->mint && a->maxt == b->maxt && a->encoding == b->encoding && str_eq(a->bytes, b->bytes);
+    return a->mint == b->mint && a->maxt == b->maxt && a->encoding == b->encoding &&
+           str_eq(a->bytes, b->bytes);
 }
 
 /* Chunks [from, to) overlap, or one of them reaches out of the range: decoded, merged, encoded. */
-static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t from, size_t to, int64_t mint, int64_t maxt,
-                       struct raw_limits limits, struct chunk_list *out, struct err *err)
+static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t from, size_t to,
+                       int64_t mint, int64_t maxt, struct raw_limits limits, struct chunk_list *out,
+                       struct err *err)
 {
     ASSERT(from < to && to <= in->n);
     struct raw_samples all = { 0 }, one = { 0 }, merged = { 0 };
@@ -266,20 +273,21 @@ static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t fr
     return ok;
 }
 
-bool chunks_settle(struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits, struct chunk_list *out,
-                   struct err *err)
+bool chunks_settle(struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits,
+                   struct chunk_list *out, struct err *err)
 {
     return chunks_settle_with(raw_merge, in, mint, maxt, limits, out, err);
 }
 
-bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits,
-                        struct chunk_list *out, struct err *err)
+bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, int64_t maxt,
+                        struct raw_limits limits, struct chunk_list *out, struct err *err)
 {
     ASSERT(in != out);
     size_t n = 0;
     sort_chunks(in);
     for (size_t i = 0; i < in->n; i++) {
-        if (in->v[i].maxt < mint || in->v[i].mint > maxt || (n > 0 && same_chunk(&in->v[n - 1], &in->v[i])))
+        if (in->v[i].maxt < mint || in->v[i].mint > maxt ||
+            (n > 0 && same_chunk(&in->v[n - 1], &in->v[i])))
             continue;
         in->v[n++] = in->v[i];
     }
@@ -292,7 +300,8 @@ bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, 
         bool whole = to == from + 1 && c->mint >= mint && c->maxt <= maxt;
         if (whole && in->arena == out->arena)
             chunk_list_borrow(out, c);
-        else if (whole ? !chunk_list_add(out, c, err) : !settle_run(merge, in, from, to, mint, maxt, limits, out, err))
+        else if (whole ? !chunk_list_add(out, c, err)
+                       : !settle_run(merge, in, from, to, mint, maxt, limits, out, err))
             return false;
     }
     return true;

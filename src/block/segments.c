@@ -10,7 +10,7 @@
 #define SEGMENT_MAGIC        0x85BD40DDu
 #define SEGMENT_VERSION      1
 #define SEGMENT_HEADER_BYTES 8
-#define CHUNK_LENGTH_MAX     5 /* bytes of the length field */
+#define CHUNK_LENGTH_MAX     5                          /* bytes of the length field */
 #define CHUNK_AROUND_BYTES   (CHUNK_LENGTH_MAX + 1 + 4) /* length, encoding, checksum */
 
 static bool open_file(struct segments_reader *r, struct fs *fs, struct str path, struct err *err)
@@ -20,11 +20,14 @@ static bool open_file(struct segments_reader *r, struct fs *fs, struct str path,
         return false;
     r->files_count++;
     if (m->map.n < SEGMENT_HEADER_BYTES)
-        return err_set(err, ERR_CORRUPT, "%.*s: invalid segment header: invalid size", STR_ARG(path));
+        return err_set(err, ERR_CORRUPT, "%.*s: invalid segment header: invalid size",
+                       STR_ARG(path));
     if (get_be32(m->map.p) != SEGMENT_MAGIC)
-        return err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(path), get_be32(m->map.p));
+        return err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(path),
+                       get_be32(m->map.p));
     if (m->map.p[4] != SEGMENT_VERSION)
-        return err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(path), m->map.p[4]);
+        return err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(path),
+                       m->map.p[4]);
     r->bytes += m->map.n;
     return true;
 }
@@ -44,7 +47,8 @@ bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir, str
     r->files = mem_alloc_array(ok ? n : 0, sizeof *r->files);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (name_number(name, &number))
-            ok = open_file(r, fs, PATH("%.*s/" NAME_CHUNKS "/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+            ok = open_file(r, fs, PATH("%.*s/" NAME_CHUNKS "/%.*s", STR_ARG(dir), STR_ARG(name)),
+                           err);
     }
     buf_deinit(&names);
     if (!ok)
@@ -60,27 +64,32 @@ void segments_close(struct segments_reader *r)
     *r = (struct segments_reader){ 0 };
 }
 
-bool segments_chunk(const struct segments_reader *r, uint64_t ref, struct chunk_bytes *out, struct err *err)
+bool segments_chunk(const struct segments_reader *r, uint64_t ref, struct chunk_bytes *out,
+                    struct err *err)
 {
     uint64_t file = ref >> 32, at = ref & 0xffffffffu;
     if (file >= r->files_count)
-        return err_set(err, ERR_CORRUPT, "chunk segment %llu out of range", (unsigned long long)file);
+        return err_set(err, ERR_CORRUPT, "chunk segment %llu out of range",
+                       (unsigned long long)file);
     const struct fs_map *m = &r->files[file].map;
     if (at < SEGMENT_HEADER_BYTES || at + CHUNK_LENGTH_MAX > m->n)
-        return err_set(err, ERR_CORRUPT, "segment doesn't include enough bytes to read the chunk size data field");
+        return err_set(err, ERR_CORRUPT,
+                       "segment doesn't include enough bytes to read the chunk size data field");
     if (r->fetch && !r->fetch(r->fetch_arg, (size_t)file, at, CHUNK_LENGTH_MAX, err))
         return false;
     struct cursor c = cursor_of(m->p + at, m->n - at);
     uint64_t n = take_uvarint(&c);
     const uint8_t *start = c.p;
-    if (r->fetch && !c.bad && !r->fetch(r->fetch_arg, (size_t)file, at, n + CHUNK_AROUND_BYTES, err))
+    if (r->fetch && !c.bad &&
+        !r->fetch(r->fetch_arg, (size_t)file, at, n + CHUNK_AROUND_BYTES, err))
         return false;
     if (c.bad || cursor_left(&c) < 5 || n > cursor_left(&c) - 5)
         return err_set(err, ERR_CORRUPT, "segment doesn't include enough bytes to read the chunk");
     uint32_t want = get_be32(start + 1 + n), got = crc32c(0, start, (size_t)n + 1);
     if (want != got)
         return err_set(err, ERR_CORRUPT, "checksum mismatch expected:%x, actual:%x", want, got);
-    *out = (struct chunk_bytes){ .encoding = *start, .bytes = str_of((const char *)start + 1, (size_t)n) };
+    *out = (struct chunk_bytes){ .encoding = *start,
+                                 .bytes = str_of((const char *)start + 1, (size_t)n) };
     return true;
 }
 
@@ -97,7 +106,9 @@ void segments_scan_at(const struct segments_reader *r, struct segments_scan *s, 
     uint64_t file = ref >> 32, at = ref & 0xffffffffu;
     if (file + 1 != s->file || at < s->from) {
         segments_scan_end(r, s);
-        *s = (struct segments_scan){ .trail_bytes = s->trail_bytes, .file = file + 1, .from = at, .upto = at };
+        *s = (struct segments_scan){
+            .trail_bytes = s->trail_bytes, .file = file + 1, .from = at, .upto = at
+        };
     }
     s->upto = at;
     if (at - s->from < (s->trail_bytes ? s->trail_bytes : SCAN_BYTES))
@@ -154,19 +165,22 @@ static void put_chunk(struct segments_writer *w, const struct chunk_bytes *c)
     file_out_append(&w->out, tail, 4);
 }
 
-bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks, size_t n, uint64_t *refs, struct err *err)
+bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks, size_t n,
+                    uint64_t *refs, struct err *err)
 {
     uint64_t total = 0;
     for (size_t i = 0; i < n; i++)
         total += room_for(&chunks[i]);
     bool fits = w->out.file && file_out_size(&w->out) + total <= w->limit_bytes;
-    if (n && (!w->out.file || (!fits && file_out_size(&w->out) > SEGMENT_HEADER_BYTES)) && !cut(w, err))
+    if (n && (!w->out.file || (!fits && file_out_size(&w->out) > SEGMENT_HEADER_BYTES)) &&
+        !cut(w, err))
         return false;
     for (size_t i = 0; i < n; i++) {
         if (file_out_size(&w->out) > SEGMENT_HEADER_BYTES &&
             file_out_size(&w->out) + room_for(&chunks[i]) > w->limit_bytes && !cut(w, err))
             return false;
-        ASSERT(w->number > 0 && file_out_size(&w->out) <= UINT32_MAX); /* both halves of the reference */
+        ASSERT(w->number > 0 &&
+               file_out_size(&w->out) <= UINT32_MAX); /* both halves of the reference */
         refs[i] = (uint64_t)(w->number - 1) << 32 | file_out_size(&w->out);
         put_chunk(w, &chunks[i]);
     }
@@ -175,7 +189,8 @@ bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
 
 bool segments_writer_finish(struct segments_writer *w, struct err *err)
 {
-    bool ok = (!w->out.file || file_out_finish(&w->out, err)) && w->fs->sync_dir(w->fs, buf_view(&w->dir.text), err);
+    bool ok = (!w->out.file || file_out_finish(&w->out, err)) &&
+              w->fs->sync_dir(w->fs, buf_view(&w->dir.text), err);
     segments_writer_abandon(w);
     return ok;
 }

@@ -24,12 +24,15 @@ struct segments_reader {
     bool (*fetch)(void *arg, size_t file, uint64_t at, uint64_t n, struct err *err);
     void *fetch_arg;
 };
-MUST_CHECK bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir, struct err *err);
+MUST_CHECK bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir,
+                              struct err *err);
 void segments_close(struct segments_reader *r);
 /* The chunk at ref, its checksum compared. The bytes are those of the mapping. */
-MUST_CHECK bool segments_chunk(const struct segments_reader *r, uint64_t ref, struct chunk_bytes *out, struct err *err);
+MUST_CHECK bool segments_chunk(const struct segments_reader *r, uint64_t ref,
+                               struct chunk_bytes *out, struct err *err);
 /* Asks the processor for as many bytes at ref as most chunks have. Inlined by force: gcc drops the call of a function that only prefetches. */
-static inline __attribute__((always_inline)) void segments_prefetch(const struct segments_reader *r, uint64_t ref)
+static inline __attribute__((always_inline)) void segments_prefetch(const struct segments_reader *r,
+                                                                    uint64_t ref)
 {
     enum { LINE_BYTES = 64, USUAL_BYTES = 5 * LINE_BYTES };
     const uint64_t file = ref >> 32, at = ref & 0xffffffffu;
@@ -58,10 +61,11 @@ struct segments_writer {
     uint32_t number;      /* of the open file, from 1; 0: none yet */
     uint64_t limit_bytes; /* of a file */
 };
-MUST_CHECK bool segments_writer_open(struct segments_writer *w, struct fs *fs, struct str dir, struct err *err);
+MUST_CHECK bool segments_writer_open(struct segments_writer *w, struct fs *fs, struct str dir,
+                                     struct err *err);
 /* Writes the chunks of one series, kept in one file where they fit; refs[i] is set for each. */
-MUST_CHECK bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks, size_t n, uint64_t *refs,
-                               struct err *err);
+MUST_CHECK bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
+                               size_t n, uint64_t *refs, struct err *err);
 MUST_CHECK bool segments_writer_finish(struct segments_writer *w, struct err *err);
 void segments_writer_abandon(struct segments_writer *w);
 

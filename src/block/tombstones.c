@@ -179,8 +179,9 @@ bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct
     struct err own = { 0 };
     struct str p = PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
     *t = (struct tombstones){ 0 };
-    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &own) ? tombstones_decode(buf_view(&bytes), t, &own)
-                                                                      : own.code == ERR_NOT_FOUND;
+    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &own)
+                  ? tombstones_decode(buf_view(&bytes), t, &own)
+                  : own.code == ERR_NOT_FOUND;
     if (!ok) {
         tombstones_deinit(t);
         err_wrap(&own, "%.*s", STR_ARG(p));
@@ -193,7 +194,8 @@ bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t,
 {
     struct buf bytes = { 0 };
     tombstones_encode(t, &bytes);
-    bool ok = fs_replace_file(fs, PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir)), buf_view(&bytes), err);
+    bool ok =
+        fs_replace_file(fs, PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir)), buf_view(&bytes), err);
     buf_deinit(&bytes);
     return ok;
 }

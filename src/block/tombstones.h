@@ -22,8 +22,10 @@ struct tombstones {
 };
 #define TOMBSTONES_BYTES_MAX (1u << 30)
 
-void intervals_add(struct intervals *s, struct interval i); /* merged with what it overlaps or touches */
-bool intervals_contain(const struct intervals *s, int64_t mint, int64_t maxt); /* all of it within one interval */
+void intervals_add(struct intervals *s,
+                   struct interval i); /* merged with what it overlaps or touches */
+bool intervals_contain(const struct intervals *s, int64_t mint,
+                       int64_t maxt); /* all of it within one interval */
 bool intervals_overlap(const struct intervals *s, int64_t mint, int64_t maxt);
 void intervals_deinit(struct intervals *s);
 /* Drops intervals that end before t. */
@@ -32,7 +34,7 @@ void intervals_cut(struct intervals *s, int64_t t);
 void tombstones_deinit(struct tombstones *t);
 void tombstones_add(struct tombstones *t, uint64_t ref, struct interval i);
 const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref); /* NULL: none */
-size_t tombstones_count(const struct tombstones *t); /* intervals */
+size_t tombstones_count(const struct tombstones *t);                              /* intervals */
 struct tombstones tombstones_clone(const struct tombstones *t);
 
 /* From the version byte on, without magic and checksum (chunk snapshots). */
@@ -41,7 +43,9 @@ MUST_CHECK bool tombstones_decode_body(struct str bytes, struct tombstones *t, s
 void tombstones_encode(const struct tombstones *t, struct buf *out);
 MUST_CHECK bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err);
 /* <dir>/tombstones; a missing file means none. */
-MUST_CHECK bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct err *err);
-MUST_CHECK bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t, struct err *err);
+MUST_CHECK bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t,
+                                struct err *err);
+MUST_CHECK bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t,
+                                 struct err *err);
 
 #endif

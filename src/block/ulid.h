@@ -14,7 +14,8 @@ struct ulid {
     char text[ULID_TEXT + 1]; /* NUL-terminated */
 };
 struct ulid ulid_new(wall_ms now, struct rng *rng);
-bool ulid_parse(struct str s, struct ulid *u); /* strict: 26 upper-case characters, the first at most 7 */
+bool ulid_parse(struct str s,
+                struct ulid *u);         /* strict: 26 upper-case characters, the first at most 7 */
 wall_ms ulid_time(const struct ulid *u); /* when it was made */
 static inline struct str ulid_str(const struct ulid *u)
 {

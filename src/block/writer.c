@@ -11,13 +11,15 @@ static struct str tmp_dir(const struct block_writer *w)
     return buf_view(&w->tmp.text);
 }
 
-bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent, const struct ulid *ulid,
-                       const struct str *symbols, size_t symbols_count, struct err *err)
+bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
+                       const struct ulid *ulid, const struct str *symbols, size_t symbols_count,
+                       struct err *err)
 {
     *w = (struct block_writer){ .fs = fs };
     path_set(&w->final, "%.*s/%s", STR_ARG(parent), ulid->text);
     path_set(&w->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(parent), ulid->text);
-    bool ok = fs->mkdir(fs, tmp_dir(w), err) && segments_writer_open(&w->chunks, fs, tmp_dir(w), err) &&
+    bool ok = fs->mkdir(fs, tmp_dir(w), err) &&
+              segments_writer_open(&w->chunks, fs, tmp_dir(w), err) &&
               index_writer_open(&w->index, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(tmp_dir(w))), err);
     if (ok)
         index_writer_symbols(&w->index, symbols, symbols_count);
@@ -81,11 +83,13 @@ static bool put_in_place(struct block_writer *w, struct block_meta *meta, struct
     ASSERT(w->stats.series > 0 && w->stats.chunks >= w->stats.series);
     meta->stats = w->stats;
     return segments_writer_finish(&w->chunks, err) && index_writer_finish(&w->index, err) &&
-           block_meta_write(fs, tmp_dir(w), meta, err) && tombstones_write(fs, tmp_dir(w), &none, err) &&
-           fs->sync_dir(fs, tmp_dir(w), err) && fs->rename(fs, tmp_dir(w), final, err) && fs->sync_dir(fs, parent, err);
+           block_meta_write(fs, tmp_dir(w), meta, err) &&
+           tombstones_write(fs, tmp_dir(w), &none, err) && fs->sync_dir(fs, tmp_dir(w), err) &&
+           fs->rename(fs, tmp_dir(w), final, err) && fs->sync_dir(fs, parent, err);
 }
 
-bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written, struct err *err)
+bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written,
+                         struct err *err)
 {
     *written = w->stats.samples > 0;
     bool ok = !*written || put_in_place(w, meta, err);
@@ -100,7 +104,8 @@ void block_writer_abandon(struct block_writer *w)
     struct err ignored;
     segments_writer_abandon(&w->chunks);
     index_writer_abandon(&w->index);
-    if (w->tmp.text.n) /* what is left has the suffix of unfinished blocks and goes at the next opening */
+    if (w->tmp.text
+            .n) /* what is left has the suffix of unfinished blocks and goes at the next opening */
         (void)!fs_remove_tree(w->fs, tmp_dir(w), &ignored);
     path_deinit(&w->final);
     path_deinit(&w->tmp);

@@ -73,10 +73,12 @@ static void decode_meta(struct bucket_block *b, struct str json)
     ASSERT(b->state == BLOCK_UNREAD); /* S1 */
     struct err err = { 0 };
     bool present;
-    bool ok = block_meta_decode(json, &b->meta, &err) && thanos_meta_read(&b->meta, &b->texts, &b->thanos, &present, &err);
+    bool ok = block_meta_decode(json, &b->meta, &err) &&
+              thanos_meta_read(&b->meta, &b->texts, &b->thanos, &present, &err);
     if (ok && !ulid_eq(&b->meta.ulid, &b->ulid))
         ok = err_set(&err, ERR_INVALID, "it is that of block %s", b->meta.ulid.text);
-    if (ok && b->meta.sources_count == 0) /* who covers whom is told by sources: it has at least itself */
+    if (ok &&
+        b->meta.sources_count == 0) /* who covers whom is told by sources: it has at least itself */
         block_meta_add_source(&b->meta, &b->ulid);
     b->state = ok ? BLOCK_WHOLE : BLOCK_BROKEN;
     buf_reset(&b->why);
@@ -108,7 +110,8 @@ static void decode_mark(struct bucket_block *b, int mark, struct str json)
     b->marked[mark] = ok || mark != MARK_DELETION;
     b->marked_s[mark] = at;
     if (mark == MARK_DELETION)
-        b->replaced = str_eq(details, STR(MARK_DETAILS_SOURCE)) || str_eq(details, STR(MARK_DETAILS_OUTDATED));
+        b->replaced = str_eq(details, STR(MARK_DETAILS_SOURCE)) ||
+                      str_eq(details, STR(MARK_DETAILS_OUTDATED));
     arena_deinit(&a);
 }
 
@@ -133,7 +136,8 @@ static void read_one(void *job, size_t i)
 }
 
 /* Metas first, then marks: two readings of one block never run at the same time. */
-static bool read_all(struct readings *r, bucket_parallel *parallel, void *parallel_arg, struct err *err)
+static bool read_all(struct readings *r, bucket_parallel *parallel, void *parallel_arg,
+                     struct err *err)
 {
     if (parallel)
         parallel(parallel_arg, r->n, read_one, r->v);
@@ -166,7 +170,8 @@ void bucket_blocks_deinit(struct bucket_blocks *all)
     *all = (struct bucket_blocks){ 0 };
 }
 
-static void update(struct bucket_block *b, const struct found *f, struct bucket *bucket, struct readings *metas, struct readings *marks)
+static void update(struct bucket_block *b, const struct found *f, struct bucket *bucket,
+                   struct readings *metas, struct readings *marks)
 {
     b->size_bytes = f->size_bytes;
     b->modified_ms = f->modified_ms;
@@ -187,7 +192,8 @@ static void update(struct bucket_block *b, const struct found *f, struct bucket 
 }
 
 /* Both are sorted. */
-static void join(struct bucket_blocks *all, const struct walk *w, struct bucket *bucket, struct readings *metas, struct readings *marks)
+static void join(struct bucket_blocks *all, const struct walk *w, struct bucket *bucket,
+                 struct readings *metas, struct readings *marks)
 {
     struct bucket_blocks next = { .v = mem_alloc_array(w->n, sizeof *next.v), .capacity = w->n };
     size_t old = 0;
@@ -211,7 +217,8 @@ static void join(struct bucket_blocks *all, const struct walk *w, struct bucket 
     *all = next;
 }
 
-bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_parallel *parallel, void *parallel_arg, struct err *err)
+bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_parallel *parallel,
+                        void *parallel_arg, struct err *err)
 {
     struct walk w = { 0 };
     struct readings metas = { 0 }, marks = { 0 };
@@ -219,7 +226,8 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
     if (ok) {
         mem_sort(w.v, w.n, sizeof *w.v, ulid_cmp); /* mostly it is */
         join(all, &w, b, &metas, &marks);
-        ok = read_all(&metas, parallel, parallel_arg, err) && read_all(&marks, parallel, parallel_arg, err);
+        ok = read_all(&metas, parallel, parallel_arg, err) &&
+             read_all(&marks, parallel, parallel_arg, err);
     }
     mem_free(w.v);
     mem_free(metas.v);
@@ -231,10 +239,12 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
 
 static bool is_settled(const struct bucket_block *b, int64_t delay_ms, wall_ms now)
 {
-    static const struct str own[] = { STR_INIT("compactor"), STR_INIT("compactor.repair"), STR_INIT("bucket.repair") };
+    static const struct str own[] = { STR_INIT("compactor"), STR_INIT("compactor.repair"),
+                                      STR_INIT("bucket.repair") };
     if (str_among(own, ARRAY_LEN(own), b->thanos.source))
         return true;
-    wall_ms since = wire_time_is_zero(b->thanos.uploaded) ? ulid_time(&b->ulid) : wire_time_to_ms(b->thanos.uploaded);
+    wall_ms since = wire_time_is_zero(b->thanos.uploaded) ? ulid_time(&b->ulid)
+                                                          : wire_time_to_ms(b->thanos.uploaded);
     return delay_ms <= 0 || now - since >= delay_ms;
 }
 
@@ -269,7 +279,8 @@ bool block_filter_accepts(const struct block_filter *f, const struct bucket_bloc
     const struct block_filter at = block_filter_at(f, now);
     if (b->state != BLOCK_WHOLE || b->meta.maxt <= at.mint || b->meta.mint > at.maxt)
         return false;
-    if (b->marked[MARK_DELETION] && f->deletion_delay_s >= 0 && now / 1000 - b->marked_s[MARK_DELETION] > f->deletion_delay_s)
+    if (b->marked[MARK_DELETION] && f->deletion_delay_s >= 0 &&
+        now / 1000 - b->marked_s[MARK_DELETION] > f->deletion_delay_s)
         return false;
     return is_settled(b, f->delay_ms, now) && is_selected(f, b);
 }

@@ -20,7 +20,9 @@ static struct thanos_file read_file(struct json_reader *r, struct arena *a)
 {
     struct str name = STR_EMPTY, function = STR_EMPTY, sum = STR_EMPTY;
     int64_t size = 0;
-    const struct json_member hash[] = { { "hashFunc", .text = &function }, { "value", .text = &sum }, { 0 } };
+    const struct json_member hash[] = { { "hashFunc", .text = &function },
+                                        { "value", .text = &sum },
+                                        { 0 } };
     const struct json_member members[] = {
         { "rel_path", .text = &name },
         { "size_bytes", .number = &size },
@@ -30,7 +32,8 @@ static struct thanos_file read_file(struct json_reader *r, struct arena *a)
     members_read(r, members, 0);
     return (struct thanos_file){ .name = arena_str(a, name),
                                  .size_bytes = size > 0 ? (uint64_t)size : 0,
-                                 .sha256 = str_eq(function, STR("SHA256")) ? arena_str(a, sum) : STR_EMPTY };
+                                 .sha256 = str_eq(function, STR("SHA256")) ? arena_str(a, sum)
+                                                                           : STR_EMPTY };
 }
 
 static bool read_files(struct json_reader *r, void *into)
@@ -41,7 +44,8 @@ static bool read_files(struct json_reader *r, void *into)
         return true;
     size_t capacity = t->files_count = 0;
     jr_array(r);
-    while (jr_element(r) && (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
+    while (jr_element(r) &&
+           (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
         ARENA_RESERVE(to->arena, t->files, capacity, t->files_count + 1);
         t->files[t->files_count++] = read_file(r, to->arena);
     }
@@ -60,7 +64,8 @@ static bool read_time(struct json_reader *r, void *into)
 {
     struct str s;
     int32_t offset;
-    return jr_take_null(r) || (jr_str(r, &s) && (rfc3339_parse(s, into, &offset) || jr_fail(r, "\"%.*s\" is no time", STR_ARG(s))));
+    return jr_take_null(r) || (jr_str(r, &s) && (rfc3339_parse(s, into, &offset) ||
+                                                 jr_fail(r, "\"%.*s\" is no time", STR_ARG(s))));
 }
 
 static bool read_raw(struct json_reader *r, void *into)
@@ -68,13 +73,15 @@ static bool read_raw(struct json_reader *r, void *into)
     return jr_take_null(r) || jr_raw(r, into);
 }
 
-bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t, bool *present, struct err *err)
+bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t,
+                      bool *present, struct err *err)
 {
     struct reading to = { .arena = a, .t = t };
     struct arena scratch;
     struct str json;
     int64_t version = 0;
-    const struct json_member downsample[] = { { "resolution", .number = &t->resolution_ms }, { 0 } };
+    const struct json_member downsample[] = { { "resolution", .number = &t->resolution_ms },
+                                              { 0 } };
     const struct json_member index_stats[] = {
         { "series_max_size", .number = &t->series_max_bytes },
         { "chunk_max_size", .number = &t->chunk_max_bytes },
@@ -92,7 +99,10 @@ bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos
         { "upload_time", .read = read_time, .into = &t->uploaded },
         { 0 },
     };
-    *t = (struct thanos_meta){ .source = STR_EMPTY, .rewrites = STR_EMPTY, .extensions = STR_EMPTY, .uploaded = WIRE_TIME_ZERO };
+    *t = (struct thanos_meta){ .source = STR_EMPTY,
+                               .rewrites = STR_EMPTY,
+                               .extensions = STR_EMPTY,
+                               .uploaded = WIRE_TIME_ZERO };
     *present = block_meta_extra(m, STR("thanos"), &json);
     if (!*present)
         return true;
@@ -145,12 +155,14 @@ static void put_files(struct buf *b, const struct thanos_meta *t)
 {
     for (size_t i = 0; i < t->files_count; i++) {
         const struct thanos_file *f = &t->files[i];
-        buf_c(b, i ? ",\n\t\t\t{\n\t\t\t\t\"rel_path\": " : ",\n\t\t\"files\": [\n\t\t\t{\n\t\t\t\t\"rel_path\": ");
+        buf_c(b, i ? ",\n\t\t\t{\n\t\t\t\t\"rel_path\": "
+                   : ",\n\t\t\"files\": [\n\t\t\t{\n\t\t\t\t\"rel_path\": ");
         put_text(b, f->name);
         if (f->size_bytes)
             buf_printf(b, ",\n\t\t\t\t\"size_bytes\": %llu", (unsigned long long)f->size_bytes);
         if (f->sha256.n) {
-            buf_c(b, ",\n\t\t\t\t\"hash\": {\n\t\t\t\t\t\"hashFunc\": \"SHA256\",\n\t\t\t\t\t\"value\": ");
+            buf_c(b, ",\n\t\t\t\t\"hash\": {\n\t\t\t\t\t\"hashFunc\": "
+                     "\"SHA256\",\n\t\t\t\t\t\"value\": ");
             put_text(b, f->sha256);
             buf_c(b, "\n\t\t\t\t}");
         }
@@ -177,7 +189,8 @@ void thanos_meta_write(struct block_meta *m, const struct thanos_meta *t)
 {
     struct buf b = { 0 };
     put_labels(&b, t->labels);
-    buf_printf(&b, ",\n\t\t\"downsample\": {\n\t\t\t\"resolution\": %lld\n\t\t},\n\t\t\"source\": ", (long long)t->resolution_ms);
+    buf_printf(&b, ",\n\t\t\"downsample\": {\n\t\t\t\"resolution\": %lld\n\t\t},\n\t\t\"source\": ",
+               (long long)t->resolution_ms);
     put_text(&b, t->source);
     put_segments(&b, t);
     put_files(&b, t);
@@ -195,5 +208,6 @@ void thanos_meta_write(struct block_meta *m, const struct thanos_meta *t)
 
 void thanos_group_key(const struct thanos_meta *t, struct buf *out)
 {
-    buf_printf(out, "%lld@%llu", (long long)t->resolution_ms, (unsigned long long)labels_nflog_hash(t->labels));
+    buf_printf(out, "%lld@%llu", (long long)t->resolution_ms,
+               (unsigned long long)labels_nflog_hash(t->labels));
 }

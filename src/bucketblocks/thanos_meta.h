@@ -14,23 +14,24 @@
 #define RESOLUTION_1H  3600000
 
 struct thanos_file {
-    struct str name; /* relative to the block: "chunks/000001" */
+    struct str name;     /* relative to the block: "chunks/000001" */
     uint64_t size_bytes; /* 0: not said (meta.json) */
     struct str sha256;   /* hex; empty: not said */
 };
 struct thanos_meta {
     struct labels labels; /* external; a block without any may not be uploaded */
     int64_t resolution_ms;
-    struct str source;    /* "sidecar", "compactor", "ruler", ... or "" */
+    struct str source;         /* "sidecar", "compactor", "ruler", ... or "" */
     struct thanos_file *files; /* by name */
     size_t files_count;
-    struct str rewrites, extensions; /* JSON as it was; empty: none */
+    struct str rewrites, extensions;           /* JSON as it was; empty: none */
     int64_t series_max_bytes, chunk_max_bytes; /* hints for reads by range; 0: unknown */
-    struct wire_time uploaded; /* WIRE_TIME_ZERO: unknown */
+    struct wire_time uploaded;                 /* WIRE_TIME_ZERO: unknown */
 };
 
 /* *present false: a plain block of Prometheus, *t is empty. ERR_INVALID: another version, or not what it should be. */
-MUST_CHECK bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t, bool *present, struct err *err);
+MUST_CHECK bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t,
+                                 bool *present, struct err *err);
 /* Puts *t into m in place of what was there. */
 void thanos_meta_write(struct block_meta *m, const struct thanos_meta *t);
 

@@ -38,7 +38,8 @@ static bool hash_file(struct upload *u, struct str path, struct str *hex, struct
     char *piece = mem_alloc(PIECE_BYTES);
     size_t got;
     bool ok;
-    for (uint64_t at = 0; (ok = u->fs->read(u->fs, file, at, piece, PIECE_BYTES, &got, err)) && got; at += got)
+    for (uint64_t at = 0; (ok = u->fs->read(u->fs, file, at, piece, PIECE_BYTES, &got, err)) && got;
+         at += got)
         hash_add(h, str_of(piece, got));
     hash_end(h, sum);
     hex_encode(str_of((const char *)sum, sizeof sum), &text);
@@ -52,7 +53,8 @@ static struct thanos_file *add_file(struct upload *u, struct str name)
 {
     struct thanos_meta *t = &u->thanos;
     ARENA_RESERVE(&u->arena, t->files, u->capacity, t->files_count + 1);
-    t->files[t->files_count] = (struct thanos_file){ .name = arena_str(&u->arena, name), .sha256 = STR_EMPTY };
+    t->files[t->files_count] =
+        (struct thanos_file){ .name = arena_str(&u->arena, name), .sha256 = STR_EMPTY };
     return &t->files[t->files_count++];
 }
 
@@ -64,7 +66,8 @@ static bool send_file(struct upload *u, struct str name, struct err *err)
     if (!u->fs->stat(u->fs, path, &st, err) || (u->hashes && !hash_file(u, path, &f->sha256, err)))
         return false;
     f->size_bytes = st.size_bytes;
-    return bucket_put_file(u->bucket, PATH("%s/%.*s", u->ulid->text, STR_ARG(name)), u->fs, path, err) ||
+    return bucket_put_file(u->bucket, PATH("%s/%.*s", u->ulid->text, STR_ARG(name)), u->fs, path,
+                           err) ||
            err_wrap(err, "upload %.*s", STR_ARG(name));
 }
 
@@ -79,7 +82,8 @@ static bool send_chunks(struct upload *u, struct err *err)
     return ok;
 }
 
-bool bucket_block_put_meta(struct bucket *b, struct block_meta *m, const struct thanos_meta *t, struct err *err)
+bool bucket_block_put_meta(struct bucket *b, struct block_meta *m, const struct thanos_meta *t,
+                           struct err *err)
 {
     struct buf json = { 0 };
     thanos_meta_write(m, t);
@@ -90,26 +94,32 @@ bool bucket_block_put_meta(struct bucket *b, struct block_meta *m, const struct 
     return ok;
 }
 
-bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir, const struct thanos_meta *t, bool hashes, wall_ms now,
-                         struct err *err)
+bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir,
+                         const struct thanos_meta *t, bool hashes, wall_ms now, struct err *err)
 {
     struct block_meta m;
     struct err ignored;
     if (!block_meta_read(fs, dir, &m, err))
         return false;
-    struct upload u = { .bucket = b, .fs = fs, .dir = dir, .ulid = &m.ulid, .hashes = hashes, .thanos = *t };
+    struct upload u = {
+        .bucket = b, .fs = fs, .dir = dir, .ulid = &m.ulid, .hashes = hashes, .thanos = *t
+    };
     u.thanos.files = NULL;
     u.thanos.files_count = 0;
     arena_init(&u.arena, ARENA_NO_LIMIT);
-    bool labelled = t->labels.n > 0 || err_set(err, ERR_INVALID, "empty external labels are not allowed for Thanos block");
+    bool labelled =
+        t->labels.n > 0 ||
+        err_set(err, ERR_INVALID, "empty external labels are not allowed for Thanos block");
     bool sent = labelled && send_chunks(&u, err) && send_file(&u, STR(NAME_INDEX), err);
     add_file(&u, STR(NAME_META));
     u.thanos.uploaded = wire_time_from_ms(now);
     /* A meta.json whose upload failed may be there all the same: then the block is whole, and stays. */
-    bool ok = sent && (bucket_block_put_meta(b, &m, &u.thanos, err) || err_wrap(err, "upload meta.json"));
+    bool ok =
+        sent && (bucket_block_put_meta(b, &m, &u.thanos, err) || err_wrap(err, "upload meta.json"));
     if (!ok)
         err_wrap(err, "block %s", m.ulid.text);
-    if (labelled && !sent) /* if it stays it is a partial block, which the compactor removes in its time */
+    if (labelled &&
+        !sent) /* if it stays it is a partial block, which the compactor removes in its time */
         (void)!bucket_remove_folder(b, ulid_str(&m.ulid), &ignored);
     arena_deinit(&u.arena);
     block_meta_deinit(&m);
@@ -130,7 +140,8 @@ static bool is_file_of_block(struct str name)
     if (str_eq(name, STR(NAME_INDEX)) || str_eq(name, STR(NAME_TOMBSTONES)))
         return true;
     uint32_t number;
-    return str_starts(name, STR(NAME_CHUNKS "/")) && name_number(str_from(name, strlen(NAME_CHUNKS "/")), &number);
+    return str_starts(name, STR(NAME_CHUNKS "/")) &&
+           name_number(str_from(name, strlen(NAME_CHUNKS "/")), &number);
 }
 
 static bool fetch_object(void *arg, const struct bucket_object *o, struct err *err)
@@ -138,7 +149,8 @@ static bool fetch_object(void *arg, const struct bucket_object *o, struct err *e
     struct download *d = arg;
     struct str name = str_from(o->name, ULID_TEXT + 1);
     return !is_file_of_block(name) ||
-           bucket_get_file(d->bucket, o->name, d->fs, PATH("%.*s/%.*s", STR_ARG(d->dir), STR_ARG(name)), err);
+           bucket_get_file(d->bucket, o->name, d->fs,
+                           PATH("%.*s/%.*s", STR_ARG(d->dir), STR_ARG(name)), err);
 }
 
 static bool write_file(struct fs *fs, struct str path, struct str bytes, struct err *err)
@@ -151,7 +163,8 @@ static bool write_file(struct fs *fs, struct str path, struct str bytes, struct 
     return ok;
 }
 
-bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs, struct str dir, struct err *err)
+bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs, struct str dir,
+                           struct err *err)
 {
     struct download d = { .bucket = b, .fs = fs, .dir = dir };
     struct buf meta = { 0 };
@@ -179,17 +192,21 @@ static bool remove_object(void *arg, const struct bucket_object *o, struct err *
 
 bool bucket_block_remove(struct bucket *b, const struct ulid *u, struct err *err)
 {
-    struct removal r = { .bucket = b, .last = PATH("%s/%s", u->text, block_mark_names[MARK_DELETION]) };
-    bool ok = bucket_remove(b, PATH("%s/" NAME_META, u->text), err) && bucket_list(b, ulid_str(u), true, remove_object, &r, err) &&
+    struct removal r = { .bucket = b,
+                         .last = PATH("%s/%s", u->text, block_mark_names[MARK_DELETION]) };
+    bool ok = bucket_remove(b, PATH("%s/" NAME_META, u->text), err) &&
+              bucket_list(b, ulid_str(u), true, remove_object, &r, err) &&
               bucket_remove(b, r.last, err);
     return ok || err_wrap(err, "remove block %s", u->text);
 }
 
 /* ---- marks ---- */
 
-static void mark_encode(const struct ulid *u, enum block_mark mark, struct str reason, struct str details, wall_ms now, struct buf *out)
+static void mark_encode(const struct ulid *u, enum block_mark mark, struct str reason,
+                        struct str details, wall_ms now, struct buf *out)
 {
-    static const char *const times[BLOCK_MARKS] = { "deletion_time", "no_compact_time", "no_downsample_time" };
+    static const char *const times[BLOCK_MARKS] = { "deletion_time", "no_compact_time",
+                                                    "no_downsample_time" };
     struct json_writer w;
     json_writer_init(&w, out);
     jw_object(&w);
@@ -203,8 +220,9 @@ static void mark_encode(const struct ulid *u, enum block_mark mark, struct str r
     jw_object_end(&w);
 }
 
-bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct str reason, struct str details, wall_ms now,
-                       bool *added, struct err *err)
+bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark mark,
+                       struct str reason, struct str details, wall_ms now, bool *added,
+                       struct err *err)
 {
     ASSERT(mark < BLOCK_MARKS);
     struct buf json = { 0 };
@@ -221,7 +239,8 @@ bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark m
     return ok || err_wrap(err, "mark block %s", u->text);
 }
 
-bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct err *err)
+bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark mark,
+                         struct err *err)
 {
     ASSERT(mark < BLOCK_MARKS);
     bool ok = bucket_remove(b, PATH("%s/%s", u->text, block_mark_names[mark]), err);

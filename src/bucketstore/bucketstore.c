@@ -18,8 +18,9 @@ struct held { /* a block, whichever views have it */
     struct lock lock; /* guards fetched. Rank: 40 */
     struct fetched *fetched;
     _Atomic bool fetched_again; /* since the last sync: the damage may be the bucket's own */
-    _Atomic uint64_t used; /* turn of the last question; 0: it is not open */
-    _Atomic uint64_t left_bytes; /* of its index, which an earlier process left, until it is opened */
+    _Atomic uint64_t used;      /* turn of the last question; 0: it is not open */
+    _Atomic uint64_t
+        left_bytes; /* of its index, which an earlier process left, until it is opened */
 };
 struct label_set {
     struct labels labels;
@@ -40,17 +41,22 @@ struct store_stats {
     struct counter loads, load_failures, dropped;
 };
 static const struct metric_desc descs[] = {
-    METRIC(GAUGE, struct store_stats, loaded, "thanos_bucket_store_blocks_loaded", "Blocks of the bucket that the store gateway serves."),
-    METRIC(COUNTER, struct store_stats, loads, "thanos_bucket_store_block_loads_total", "Attempts to open a block of the bucket because a query needed it."),
-    METRIC(COUNTER, struct store_stats, load_failures, "thanos_bucket_store_block_load_failures_total", "Attempts to open a block of the bucket that ended in an error."),
-    METRIC(COUNTER, struct store_stats, dropped, "thanos_bucket_store_block_drops_total", "Blocks that the store gateway stopped serving."),
+    METRIC(GAUGE, struct store_stats, loaded, "thanos_bucket_store_blocks_loaded",
+           "Blocks of the bucket that the store gateway serves."),
+    METRIC(COUNTER, struct store_stats, loads, "thanos_bucket_store_block_loads_total",
+           "Attempts to open a block of the bucket because a query needed it."),
+    METRIC(COUNTER, struct store_stats, load_failures,
+           "thanos_bucket_store_block_load_failures_total",
+           "Attempts to open a block of the bucket that ended in an error."),
+    METRIC(COUNTER, struct store_stats, dropped, "thanos_bucket_store_block_drops_total",
+           "Blocks that the store gateway stopped serving."),
 };
 
 struct bucket_store {
     struct bucket_store_options o;
     struct buf folder;
     struct bucket_blocks all; /* of sync */
-    struct lock lock; /* guards view and dying. Rank: 30 */
+    struct lock lock;         /* guards view and dying. Rank: 30 */
     struct view *view;
     struct held *dying;
     bool closing; /* what is in the folder stays for the next process */
@@ -63,7 +69,8 @@ struct bucket_store {
 static void remove_below(const struct bucket_store *s, const struct ulid *u, const char *name)
 {
     struct err ignored;
-    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.folder), u->text, name), &ignored);
+    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.folder), u->text, name),
+                          &ignored);
 }
 
 /* Returns how many bytes it was. */
@@ -160,7 +167,8 @@ static struct block *open_held(struct bucket_store *s, struct held *h, struct er
 {
     struct block *b = NULL;
     lock_take(&h->lock);
-    if (h->fetched && atomic_load(&h->fetched->block->damaged) && !is_read(h) && !atomic_exchange(&h->fetched_again, true))
+    if (h->fetched && atomic_load(&h->fetched->block->damaged) && !is_read(h) &&
+        !atomic_exchange(&h->fetched_again, true))
         drop_fetched(h);
     if (!h->fetched) {
         atomic_store(&h->left_bytes, 0);
@@ -259,19 +267,22 @@ static struct view *build_view(struct bucket_store *s, const struct view *old, w
     block_groups_build(&groups, taken, n, &(struct str_list){ 0 });
     v->blocks = arena_alloc_array(&v->arena, n, sizeof *v->blocks);
     v->sets = arena_alloc_array(&v->arena, groups.n, sizeof *v->sets);
-    for (size_t g = 0; g < groups.n; g++) { /* resolutions of equal labels are groups of their own */
+    for (size_t g = 0; g < groups.n;
+         g++) { /* resolutions of equal labels are groups of their own */
         struct label_set *set = v->sets;
         while (set < v->sets + v->sets_count && !labels_eq(set->labels, groups.v[g].labels))
             set++;
         if (set == v->sets + v->sets_count) {
-            *set = (struct label_set){ .labels = labels_copy(&v->arena, groups.v[g].labels), .v = arena_alloc_array(&v->arena, n, sizeof *set->v) };
+            *set = (struct label_set){ .labels = labels_copy(&v->arena, groups.v[g].labels),
+                                       .v = arena_alloc_array(&v->arena, n, sizeof *set->v) };
             v->sets_count++;
         }
         for (size_t i = 0; i < groups.v[g].n; i++) {
             const struct bucket_block *b = groups.v[g].v[i];
             if (block_group_covers(&groups.v[g], b))
                 continue;
-            set->v[set->n++] = (struct known_block){ b->meta.mint, b->meta.maxt, b->thanos.resolution_ms, v->blocks_count };
+            set->v[set->n++] = (struct known_block){ b->meta.mint, b->meta.maxt,
+                                                     b->thanos.resolution_ms, v->blocks_count };
             v->blocks[v->blocks_count++] = hold(s, old, &b->ulid);
         }
     }
@@ -295,7 +306,9 @@ static void clean_folder(struct bucket_store *s, const struct view *v)
         if (!ulid_parse(name, &u))
             continue;
         struct held *h = find_held(v, &u);
-        const bool stays = h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.folder), u.text), &st, &ignored);
+        const bool stays =
+            h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.folder), u.text),
+                               &st, &ignored);
         if (stays)
             atomic_store(&h->left_bytes, st.size_bytes);
         remove_below(s, &u, stays ? "/" NAME_CHUNKS : "");
@@ -324,7 +337,8 @@ bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err)
 
 /* ---- questions ---- */
 
-static size_t choose(const struct label_set *set, const struct store_request *q, const struct known_block **out)
+static size_t choose(const struct label_set *set, const struct store_request *q,
+                     const struct known_block **out)
 {
     size_t n = 0;
     if (q->kind == STORE_ASKS_SERIES)
@@ -339,7 +353,8 @@ static size_t choose(const struct label_set *set, const struct store_request *q,
 static bool may_match(const struct label_set *set, const struct matchers *ms)
 {
     for (size_t i = 0; i < ms->n; i++)
-        if (labels_has(set->labels, ms->v[i].name) && !matcher_matches_value(&ms->v[i], labels_get(set->labels, ms->v[i].name)))
+        if (labels_has(set->labels, ms->v[i].name) &&
+            !matcher_matches_value(&ms->v[i], labels_get(set->labels, ms->v[i].name)))
             return false;
     return true;
 }
@@ -378,26 +393,28 @@ static void open_all(struct opening *o)
 }
 
 /* False: a block cannot be read, and the answer may not be without it. */
-static bool take_part(struct arena *a, const struct store_request *q, const struct wanted *w, struct store_part *parts, size_t *n, struct strs *warnings,
-                      struct err *err)
+static bool take_part(struct arena *a, const struct store_request *q, const struct wanted *w,
+                      struct store_part *parts, size_t *n, struct strs *warnings, struct err *err)
 {
     if (w->block) {
         struct querier *querier = block_querier(w->block, a, q->mint, q->maxt);
         if (q->borrows_labels)
             block_querier_lend_labels(querier);
-        parts[(*n)++] = (struct store_part){ labels_copy(a, w->external), querier, w->resolution_ms };
+        parts[(*n)++] =
+            (struct store_part){ labels_copy(a, w->external), querier, w->resolution_ms };
         block_release(w->block); /* the querier has its own reference */
         return true;
     }
-    log_warn("a block of the bucket cannot be read", LOG_CSTR("block", w->held->ulid.text), LOG_ERR(&w->err));
+    log_warn("a block of the bucket cannot be read", LOG_CSTR("block", w->held->ulid.text),
+             LOG_ERR(&w->err));
     warnings->v[warnings->n++] = arena_printf(a, "block %s: %s", w->held->ulid.text, w->err.text);
     if (q->abort)
         *err = w->err;
     return !q->abort;
 }
 
-static bool store_open(void *arg, struct arena *a, const struct store_request *q, struct store_part **parts, size_t *n, struct strs *warnings,
-                       struct err *err)
+static bool store_open(void *arg, struct arena *a, const struct store_request *q,
+                       struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
     struct bucket_store *s = arg;
     struct view *v = take_view(s);
@@ -408,11 +425,15 @@ static bool store_open(void *arg, struct arena *a, const struct store_request *q
     within.mint = q->mint > v->filter.mint ? q->mint : v->filter.mint;
     within.maxt = q->maxt < v->filter.maxt ? q->maxt : v->filter.maxt;
     struct opening o = { .store = s, .v = arena_alloc_array(a, v->blocks_count, sizeof *o.v) };
-    const struct known_block **chosen = arena_alloc_array(a, v->blocks_count, sizeof(struct known_block *));
+    const struct known_block **chosen =
+        arena_alloc_array(a, v->blocks_count, sizeof(struct known_block *));
     for (size_t i = 0; i < v->sets_count; i++) {
-        size_t count = may_match(&v->sets[i], &q->matchers) ? choose(&v->sets[i], &within, chosen) : 0;
+        size_t count =
+            may_match(&v->sets[i], &q->matchers) ? choose(&v->sets[i], &within, chosen) : 0;
         for (size_t k = 0; k < count; k++)
-            o.v[o.n++] = (struct wanted){ .external = v->sets[i].labels, .resolution_ms = chosen[k]->resolution_ms, .held = v->blocks[chosen[k]->index] };
+            o.v[o.n++] = (struct wanted){ .external = v->sets[i].labels,
+                                          .resolution_ms = chosen[k]->resolution_ms,
+                                          .held = v->blocks[chosen[k]->index] };
     }
     open_all(&o);
     make_room(s, v);
@@ -441,9 +462,14 @@ static void add_span(struct store_info *out, size_t first, const struct store_sp
 static void store_info(void *arg, struct arena *a, struct store_info *out)
 {
     struct view *v = take_view(arg);
-    *out = (struct store_info){ .component = STR("store"), .has_store = true, .strips_replicas = true, .mint = INT64_MAX, .maxt = INT64_MIN,
+    *out = (struct store_info){ .component = STR("store"),
+                                .has_store = true,
+                                .strips_replicas = true,
+                                .mint = INT64_MAX,
+                                .maxt = INT64_MIN,
                                 .is_starting = !v,
-                                .spans = arena_alloc_array(a, v ? v->blocks_count : 0, sizeof *out->spans) };
+                                .spans = arena_alloc_array(a, v ? v->blocks_count : 0,
+                                                           sizeof *out->spans) };
     for (size_t i = 0; v && i < v->sets_count; i++) {
         size_t first = out->spans_count;
         struct labels labels = labels_copy(a, v->sets[i].labels);

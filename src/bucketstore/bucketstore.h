@@ -15,7 +15,7 @@
 struct bucket_store_options {
     struct bucket *bucket;
     struct fs *fs;
-    struct str folder;         /* cleared at the start, but for indexes of blocks that are still there */
+    struct str folder; /* cleared at the start, but for indexes of blocks that are still there */
     uint64_t folder_bytes_max; /* beyond it blocks that nobody reads are let go; 0: 10 GiB */
     struct block_filter filter;
     bucket_parallel *parallel; /* NULL: one read after the other */

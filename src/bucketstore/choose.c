@@ -37,8 +37,8 @@ static void take(struct choice *c, const struct known_block *b)
 /* Sweeps over the time range. At each instant, the blocks of the coarsest permitted resolution
  * that contain it are chosen. The sweep then jumps to the next instant at which that set can
  * change: where one of those blocks ends, or where a block that is at least as coarse starts. */
-size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt, int64_t max_ms,
-                     const struct known_block **out)
+size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt,
+                     int64_t max_ms, const struct known_block **out)
 {
     struct choice chosen = { out, 0 };
 

@@ -6,8 +6,8 @@
 #include "block/block.h"
 #include "objstore/bucket.h"
 
-#define FETCH_PAGE_BYTES  ((uint64_t)256 << 10)
-#define FETCH_PAGES_MAX   16 /* in one request, when a block is read from one end to the other */
+#define FETCH_PAGE_BYTES ((uint64_t)256 << 10)
+#define FETCH_PAGES_MAX  16 /* in one request, when a block is read from one end to the other */
 
 struct fetched_file {
     uint64_t size_bytes;
@@ -21,13 +21,15 @@ struct fetched {
     struct block *block; /* whose chunks ask fetched_need() */
     struct fetched_file *files;
     size_t files_count, files_capacity;
-    struct lock lock; /* guards what follows. Rank: 45 */
+    struct lock lock;   /* guards what follows. Rank: 45 */
     uint64_t next_page; /* behind the last request, in its file */
     unsigned pages;
     _Atomic uint64_t bytes; /* in the folder */
 };
 /* Fetches the index and the heads of the chunk files. */
-struct fetched *fetched_open(struct bucket *b, struct fs *fs, struct str folder, const struct ulid *u, struct err *err);
-void fetched_close(struct fetched *f, bool remove); /* nobody reads the block; remove: and its folder. NULL is fine */
+struct fetched *fetched_open(struct bucket *b, struct fs *fs, struct str folder,
+                             const struct ulid *u, struct err *err);
+void fetched_close(struct fetched *f,
+                   bool remove); /* nobody reads the block; remove: and its folder. NULL is fine */
 
 #endif

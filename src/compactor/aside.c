@@ -9,7 +9,8 @@ static uint64_t names_hash(const struct block_group *g, const struct bucket_bloc
     uint64_t h = one ? 1 : g->n;
     for (size_t i = 0; i < (one ? 1 : g->n); i++) {
         const struct bucket_block *b = one ? one : g->v[i];
-        h = str_hash(ulid_str(&b->ulid), h) + (b->marked[MARK_NO_COMPACT] || b->marked[MARK_NO_DOWNSAMPLE]);
+        h = str_hash(ulid_str(&b->ulid), h) +
+            (b->marked[MARK_NO_COMPACT] || b->marked[MARK_NO_DOWNSAMPLE]);
     }
     return h;
 }
@@ -55,12 +56,14 @@ static struct aside *put(struct compactor *c, struct str what)
     return a;
 }
 
-static void tell_damage(struct compactor *c, const struct block_group *g, struct str what, const struct err *why)
+static void tell_damage(struct compactor *c, const struct block_group *g, struct str what,
+                        const struct err *why)
 {
     struct buf labels = { 0 };
     labels_write(&labels, g->labels);
-    log_error("critical error detected; set aside until its blocks change, others go on", LOG_STR("group", buf_view(&g->key)),
-              LOG_STR("labels", buf_view(&labels)), LOG_STR("what", what), LOG_ERR(why));
+    log_error("critical error detected; set aside until its blocks change, others go on",
+              LOG_STR("group", buf_view(&g->key)), LOG_STR("labels", buf_view(&labels)),
+              LOG_STR("what", what), LOG_ERR(why));
     counter_add(&c->stats.run_failures, 1);
     gauge_set(metric_vec_gauge(c->stats.aside, &what), 1);
     gauge_set(&c->stats.halted, 1);

@@ -8,7 +8,9 @@
 
 void backlog_init(struct backlog *b, const struct block_group *g)
 {
-    *b = (struct backlog){ .v = mem_dup(g->v, g->n * sizeof *g->v), .n = g->n, .made = mem_alloc_array(2 * g->n, sizeof *b->made) };
+    *b = (struct backlog){ .v = mem_dup(g->v, g->n * sizeof *g->v),
+                           .n = g->n,
+                           .made = mem_alloc_array(2 * g->n, sizeof *b->made) };
 }
 
 void backlog_deinit(struct backlog *b)
@@ -40,14 +42,16 @@ void backlog_play(struct backlog *b, const struct plan *p)
     *result = (struct bucket_block){ .state = BLOCK_UNREAD, .meta = p->v[0]->meta };
     result->meta.stats.tombstones = 0;
     for (size_t i = 1; i < p->n; i++)
-        result->meta.maxt = p->v[i]->meta.maxt > result->meta.maxt ? p->v[i]->meta.maxt : result->meta.maxt;
+        result->meta.maxt =
+            p->v[i]->meta.maxt > result->meta.maxt ? p->v[i]->meta.maxt : result->meta.maxt;
     const size_t at = drop_planned(b, p);
     memmove(b->v + at + 1, b->v + at, (b->n - at) * sizeof *b->v);
     b->v[at] = result;
     b->n++;
 }
 
-static void count_compactions(const struct compactor *c, const struct block_group *g, double *runs, double *blocks)
+static void count_compactions(const struct compactor *c, const struct block_group *g, double *runs,
+                              double *blocks)
 {
     const struct plan_options o = { .level_max = c->o.level_max };
     struct backlog b;

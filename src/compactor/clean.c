@@ -7,7 +7,8 @@
 
 #define PARTIAL_AGE_MS (48 * INT64_C(3600000)) /* untouched for so long: given up */
 
-bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason, struct str details, struct err *err)
+bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason,
+          struct str details, struct err *err)
 {
     bool added = false;
     if (!bucket_block_mark(c->o.bucket, u, kind, str_c(reason), details, c->o.now(), &added, err))
@@ -23,11 +24,14 @@ bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const
 static int64_t retention_ms(const struct compactor *c, const struct bucket_block *b)
 {
     const int64_t resolution_ms = b->thanos.resolution_ms;
-    return c->o.retention_ms[resolution_ms == RESOLUTION_RAW ? 0 : resolution_ms == RESOLUTION_5M ? 1 : 2];
+    return c->o.retention_ms[resolution_ms == RESOLUTION_RAW  ? 0
+                             : resolution_ms == RESOLUTION_5M ? 1
+                                                              : 2];
 }
 
 /* A block whose coarser copy is still to be made stays: what is to be kept longer would be lost with it. */
-static bool is_awaited(const struct compactor *c, const struct block_group *g, const struct bucket_block *b)
+static bool is_awaited(const struct compactor *c, const struct block_group *g,
+                       const struct bucket_block *b)
 {
     int64_t to_ms;
     return c->o.downsamples && plan_downsample(b, view_coarser(c, g), &to_ms);
@@ -39,7 +43,8 @@ bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms
     return keep_ms > 0 && !b->marked[MARK_DELETION] && now - b->meta.maxt > keep_ms;
 }
 
-static bool expire(struct compactor *c, const struct block_group *g, const struct bucket_block *b, wall_ms now, struct err *err)
+static bool expire(struct compactor *c, const struct block_group *g, const struct bucket_block *b,
+                   wall_ms now, struct err *err)
 {
     ASSERT(b->state == BLOCK_WHOLE); /* its age is in its meta.json */
     if (!is_expired(c, b, now) || is_awaited(c, g, b))
@@ -71,7 +76,8 @@ bool clean_retention(struct compactor *c, struct err *err)
 
 static bool is_doomed(const struct compactor *c, const struct bucket_block *b, wall_ms now)
 {
-    return b->marked[MARK_DELETION] && now / 1000 - b->marked_s[MARK_DELETION] >= c->o.delete_delay_ms / 1000;
+    return b->marked[MARK_DELETION] &&
+           now / 1000 - b->marked_s[MARK_DELETION] >= c->o.delete_delay_ms / 1000;
 }
 
 static bool is_given_up(const struct bucket_block *b, wall_ms now)
@@ -88,8 +94,10 @@ static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b
         bool found = false;
         for (size_t k = 0; !found && k < c->all.n; k++) {
             const struct bucket_block *o = c->all.v[k];
-            found = o != b && o->state == BLOCK_WHOLE && !(o->marked[MARK_DELETION] && o->replaced) &&
-                    o->thanos.resolution_ms == b->thanos.resolution_ms && block_meta_has_source(&o->meta, &b->meta.sources[i]);
+            found = o != b && o->state == BLOCK_WHOLE &&
+                    !(o->marked[MARK_DELETION] && o->replaced) &&
+                    o->thanos.resolution_ms == b->thanos.resolution_ms &&
+                    block_meta_has_source(&o->meta, &b->meta.sources[i]);
         }
         if (!found)
             return false;
@@ -104,10 +112,12 @@ static bool is_spared(struct compactor *c, const struct bucket_block *b)
     if (b->state != BLOCK_WHOLE || !b->replaced || b->meta.stats.samples == 0 || is_elsewhere(c, b))
         return false;
     if (bucket_block_unmark(c->o.bucket, &b->ulid, MARK_DELETION, &err))
-        log_warn("the successor of a block that is marked for deletion is gone; the mark is taken back", LOG_CSTR("block", b->ulid.text));
+        log_warn(
+            "the successor of a block that is marked for deletion is gone; the mark is taken back",
+            LOG_CSTR("block", b->ulid.text));
     else
-        log_warn("the successor of a block that is marked for deletion is gone; the block stays", LOG_CSTR("block", b->ulid.text),
-                 LOG_ERR(&err));
+        log_warn("the successor of a block that is marked for deletion is gone; the block stays",
+                 LOG_CSTR("block", b->ulid.text), LOG_ERR(&err));
     return true;
 }
 
@@ -124,14 +134,18 @@ bool clean_bucket(struct compactor *c, struct err *err)
             return false;
         if (is_spared(c, b))
             continue;
-        ASSERT(b->marked[MARK_DELETION] || b->state == BLOCK_PARTIAL); /* G1: nothing else is ever removed */
+        ASSERT(b->marked[MARK_DELETION] ||
+               b->state == BLOCK_PARTIAL); /* G1: nothing else is ever removed */
         counter_add(&c->stats.partial_removals, given_up);
         if (bucket_block_remove(c->o.bucket, &b->ulid, &why)) {
             counter_add(&c->stats.blocks_cleaned, 1);
-            log_info(given_up ? "deleted aborted partial upload" : "deleted block marked for deletion", LOG_CSTR("block", b->ulid.text));
+            log_info(given_up ? "deleted aborted partial upload"
+                              : "deleted block marked for deletion",
+                     LOG_CSTR("block", b->ulid.text));
         } else {
             counter_add(&c->stats.cleanup_failures, 1);
-            log_warn("failed to delete block; will retry in next iteration", LOG_CSTR("block", b->ulid.text), LOG_ERR(&why));
+            log_warn("failed to delete block; will retry in next iteration",
+                     LOG_CSTR("block", b->ulid.text), LOG_ERR(&why));
         }
     }
     counter_add(&c->stats.cleanups, 1);

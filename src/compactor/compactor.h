@@ -33,18 +33,19 @@ struct compactor_options {
     struct fs *fs;
     struct str dir;
     wall_ms (*now)(void);
-    uint64_t seed;              /* of the names of new blocks */
-    bucket_parallel *parallel;  /* for many small reads; may be NULL */
+    uint64_t seed;             /* of the names of new blocks */
+    bucket_parallel *parallel; /* for many small reads; may be NULL */
     void *parallel_arg;
-    bucket_parallel *workers;   /* for compactions and downsamplings, each of another group or block; NULL: one after the other */
+    bucket_parallel *
+        workers; /* for compactions and downsamplings, each of another group or block; NULL: one after the other */
     void *workers_arg;
-    struct block_filter filter; /* deletion_delay_s is set by the compactor */
+    struct block_filter filter;     /* deletion_delay_s is set by the compactor */
     struct str_list replica_labels; /* blocks that differ in them alone are merged */
-    bool vertical;              /* blocks may overlap, and are merged sample by sample */
-    bool penalty;               /* replicas are merged as a query would merge them */
+    bool vertical;                  /* blocks may overlap, and are merged sample by sample */
+    bool penalty;                   /* replicas are merged as a query would merge them */
     bool downsamples;
-    bool hashes;                /* SHA-256 of each file in meta.json */
-    int level_max;              /* see struct plan_options */
+    bool hashes;   /* SHA-256 of each file in meta.json */
+    int level_max; /* see struct plan_options */
     uint64_t index_bytes_max;
     int64_t retention_ms[RESOLUTIONS]; /* 0: forever */
     const struct series_retention *series_retention;
@@ -55,9 +56,11 @@ struct compactor_stats {
     struct gauge halted, delete_delay;
     struct gauge todo_compactions, todo_compaction_blocks, todo_downsamples, todo_deletions;
     struct counter syncs, sync_failures;
-    struct counter iterations, retries, cleanups, partial_removals, blocks_cleaned, cleanup_failures, garbage;
+    struct counter iterations, retries, cleanups, partial_removals, blocks_cleaned,
+        cleanup_failures, garbage;
     struct counter runs_started, runs_completed, run_failures;
-    struct metric_vec *marked, *compactions, *vertical_compactions, *downsamples, *downsample_failures, *aside;
+    struct metric_vec *marked, *compactions, *vertical_compactions, *downsamples,
+        *downsample_failures, *aside;
 };
 extern const struct metric_desc compactor_metrics[];
 extern const size_t compactor_metrics_count;
@@ -66,7 +69,9 @@ struct compactor;
 /* Texts and lists of the options outlive it. */
 struct compactor *compactor_new(const struct compactor_options *o);
 void compactor_free(struct compactor *c);
-void compactor_stop(struct compactor *c); /* ends a round at the next opportunity; the bucket is stopped by its owner */
+void compactor_stop(
+    struct compactor
+        *c); /* ends a round at the next opportunity; the bucket is stopped by its owner */
 struct compactor_stats *compactor_stats(struct compactor *c);
 
 /* Does all there is to do. False: err is the first thing that failed and will be tried again (a request, the disk), or ERR_CANCELLED; what

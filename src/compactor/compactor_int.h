@@ -29,13 +29,17 @@ struct compactor {
 
 /* Looks at the bucket again; marks copies. */
 MUST_CHECK bool view_refresh(struct compactor *c, struct err *err);
-void view_tell_broken(const struct compactor *c); /* to the log: blocks whose meta.json cannot be read */
-const struct block_group *view_coarser(const struct compactor *c, const struct block_group *g); /* of the next resolution; NULL: none */
+void view_tell_broken(
+    const struct compactor *c); /* to the log: blocks whose meta.json cannot be read */
+const struct block_group *view_coarser(
+    const struct compactor *c,
+    const struct block_group *g); /* of the next resolution; NULL: none */
 
 /* ---- aside.c ---- */
 
 struct job;
-bool aside_is(struct compactor *c, const struct block_group *g, const struct bucket_block *b); /* b NULL: the whole group */
+bool aside_is(struct compactor *c, const struct block_group *g,
+              const struct bucket_block *b); /* b NULL: the whole group */
 /* After a failure: until the blocks change if it speaks of them, else for this round. False: ERR_CANCELLED. */
 MUST_CHECK bool job_settle(struct job *j, struct err *err);
 void aside_begin_round(struct compactor *c);
@@ -57,7 +61,7 @@ struct job {
     bool damaged;  /* err speaks of the blocks, not of the bucket or the disk */
     struct err err;
 };
-void step_compact(struct job *j);    /* compactions of the group, or one mark */
+void step_compact(struct job *j); /* compactions of the group, or one mark */
 void step_downsample(struct job *j);
 /* Puts a block in the place of j->block: what `change` leaves of it when it was done to the downloaded block. `rewrites` goes into its
  * meta.json. */
@@ -70,13 +74,16 @@ struct job job_of(struct compactor *c, const struct block_group *g, struct bucke
 
 /* ---- rewrite.c ---- */
 
-MUST_CHECK bool rewrite_all(struct compactor *c, struct err *err); /* what the retention of series asks for */
+MUST_CHECK bool rewrite_all(struct compactor *c,
+                            struct err *err); /* what the retention of series asks for */
 
 /* ---- clean.c ---- */
 
 /* Any thread. */
-MUST_CHECK bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason, struct str details, struct err *err);
-bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms now); /* by the retention of its resolution */
+MUST_CHECK bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind,
+                     const char *reason, struct str details, struct err *err);
+bool is_expired(const struct compactor *c, const struct bucket_block *b,
+                wall_ms now); /* by the retention of its resolution */
 MUST_CHECK bool clean_retention(struct compactor *c, struct err *err);
 /* Removes what was marked long enough ago, and what was never finished. Failures are counted, and tried again. */
 MUST_CHECK bool clean_bucket(struct compactor *c, struct err *err);
@@ -97,7 +104,8 @@ void backlog_play(struct backlog *b, const struct plan *p);
 
 void backlog_measure(struct compactor *c); /* of the view, into the gauges thanos_compact_todo_* */
 
-static inline struct str name_of(const struct block_group *g, const struct bucket_block *b) /* b NULL: of the group */
+static inline struct str name_of(const struct block_group *g,
+                                 const struct bucket_block *b) /* b NULL: of the group */
 {
     return b ? ulid_str(&b->ulid) : buf_view(&g->key);
 }

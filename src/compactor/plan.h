@@ -25,7 +25,7 @@ struct plan {
 };
 
 struct plan_options {
-    int level_max; /* index of the longest block duration, below PLAN_LEVELS */
+    int level_max;            /* index of the longest block duration, below PLAN_LEVELS */
     uint64_t index_bytes_max; /* limit for the index of the new block; 0 means no limit */
 };
 

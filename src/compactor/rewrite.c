@@ -23,7 +23,8 @@ static bool read_deletion(struct json_reader *r, void *into)
 {
     struct search *s = into;
     struct str id = STR_EMPTY;
-    bool ok = members_read(r, (const struct json_member[]){ { "request_id", .text = &id }, { 0 } }, 0);
+    bool ok =
+        members_read(r, (const struct json_member[]){ { "request_id", .text = &id }, { 0 } }, 0);
     s->found |= id.n > 0 && str_eq(id, s->text);
     return ok;
 }
@@ -31,7 +32,9 @@ static bool read_deletion(struct json_reader *r, void *into)
 static bool was_applied(struct str rewrites, struct str text)
 {
     struct search s = { .text = text };
-    const struct json_member rewrite[] = { { "deletions_applied", .each = read_deletion, .into = &s }, { 0 } };
+    const struct json_member rewrite[] = {
+        { "deletions_applied", .each = read_deletion, .into = &s }, { 0 }
+    };
     struct json_reader r;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -69,7 +72,8 @@ struct due_rules {
     bool whole;
 };
 
-static bool applies(struct arena *a, const struct series_retention *rule, struct labels external, struct matchers *rest)
+static bool applies(struct arena *a, const struct series_retention *rule, struct labels external,
+                    struct matchers *rest)
 {
     rest->v = arena_alloc_array(a, rule->matchers.n, sizeof *rest->v);
     rest->n = 0;
@@ -83,13 +87,15 @@ static bool applies(struct arena *a, const struct series_retention *rule, struct
     return true;
 }
 
-static struct due_rules due(struct arena *a, const struct compactor *c, const struct bucket_block *b)
+static struct due_rules due(struct arena *a, const struct compactor *c,
+                            const struct bucket_block *b)
 {
     struct due_rules d = { .v = arena_alloc_array(a, c->o.series_retention_count, sizeof *d.v) };
     for (size_t i = 0; i < c->o.series_retention_count; i++) {
         const struct series_retention *rule = &c->o.series_retention[i];
         struct matchers rest;
-        if (c->o.now() - b->meta.maxt <= rule->keep_ms || was_applied(b->thanos.rewrites, rule->text) ||
+        if (c->o.now() - b->meta.maxt <= rule->keep_ms ||
+            was_applied(b->thanos.rewrites, rule->text) ||
             !applies(a, rule, b->thanos.labels, &rest))
             continue;
         d.whole |= rest.n == 0;
@@ -98,7 +104,8 @@ static struct due_rules due(struct arena *a, const struct compactor *c, const st
     return d;
 }
 
-static struct str rewrites_with(struct arena *a, const struct bucket_block *b, const struct due_rules *d)
+static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
+                                const struct due_rules *d)
 {
     ASSERT(d->n > 0);
     struct buf out = { 0 };
@@ -120,13 +127,15 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     jw_array_end(&w);
     jw_object_end(&w);
     struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
-    return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "", arena_str_take(a, &out).p);
+    return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "",
+                        arena_str_take(a, &out).p);
 }
 
 /* ---- the block ---- */
 
 /* Whether the index has any of the series. */
-static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any, struct err *err)
+static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any,
+                       struct err *err)
 {
     ASSERT(!d->whole); /* each rule has matchers left */
     struct arena a;
@@ -142,21 +151,25 @@ static bool has_series(const struct index_reader *ix, const struct due_rules *d,
     return ok;
 }
 
-static bool look_into_index(struct compactor *c, const struct bucket_block *b, const struct due_rules *d, bool *any, struct err *err)
+static bool look_into_index(struct compactor *c, const struct bucket_block *b,
+                            const struct due_rules *d, bool *any, struct err *err)
 {
     struct file_map map = { 0 };
     struct index_reader ix;
     struct err ignored;
     struct str path = PATH("%.*s/%s.index", STR_ARG(c->o.dir), b->ulid.text);
-    bool ok = fs_mkdir_all(c->o.fs, c->o.dir, err) &&
-              bucket_get_file(c->o.bucket, PATH("%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
-              file_map_open(&map, c->o.fs, path, err) && index_reader_open(&ix, map.map.p, map.map.n, err);
+    bool ok =
+        fs_mkdir_all(c->o.fs, c->o.dir, err) &&
+        bucket_get_file(c->o.bucket, PATH("%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
+        file_map_open(&map, c->o.fs, path, err) &&
+        index_reader_open(&ix, map.map.p, map.map.n, err);
     if (ok) {
         ok = has_series(&ix, d, any, err);
         index_reader_close(&ix);
     }
     file_map_close(&map);
-    (void)!c->o.fs->remove(c->o.fs, path, &ignored); /* it was not there, or the next one replaces it */
+    (void)!c->o.fs->remove(c->o.fs, path,
+                           &ignored); /* it was not there, or the next one replaces it */
     return ok;
 }
 
@@ -178,14 +191,17 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
     return true;
 }
 
-static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b, struct due_rules *d, struct arena *a, struct err *err)
+static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b,
+                    struct due_rules *d, struct arena *a, struct err *err)
 {
     ASSERT(!b->marked[MARK_DELETION]); /* its successor would bring it back */
     struct job j = job_of(c, g, b);
     struct str rewrites = rewrites_with(a, b, d);
     bool any = false;
-    j.ok = d->whole ? mark(c, &b->ulid, MARK_DELETION, "", STR("block exceeding the retention of its series"), &j.err)
-                    : look_into_index(c, b, d, &any, &j.err) && (any || note(c, b, rewrites, &j.err));
+    j.ok = d->whole
+               ? mark(c, &b->ulid, MARK_DELETION, "",
+                      STR("block exceeding the retention of its series"), &j.err)
+               : look_into_index(c, b, d, &any, &j.err) && (any || note(c, b, rewrites, &j.err));
     j.damaged = j.err.code == ERR_CORRUPT;
     if (any)
         step_replace(&j, drop_series, d, rewrites);

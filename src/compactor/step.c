@@ -37,7 +37,8 @@ static void work_end(struct work *w)
     struct err ignored;
     for (size_t i = 0; i < w->n; i++)
         block_release(w->blocks[i]);
-    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text), &ignored); /* else the next step of this group does */
+    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text),
+                          &ignored); /* else the next step of this group does */
     mem_free(w->blocks);
     path_deinit(&w->dir);
     path_deinit(&w->path);
@@ -54,33 +55,44 @@ static bool fetch(struct work *w, struct err *err)
     for (size_t i = 0; i < w->n; i++) {
         ASSERT(w->v[i]->state == BLOCK_WHOLE); /* no stand-in of the backlog */
         const struct ulid *u = &w->v[i]->ulid;
-        if (is_stopped(w->c, err) || !bucket_block_download(w->c->o.bucket, u, fs, block_dir(w, u), err))
+        if (is_stopped(w->c, err) ||
+            !bucket_block_download(w->c->o.bucket, u, fs, block_dir(w, u), err))
             return false;
         w->blocks[i] = block_open(fs, block_dir(w, u), err);
         if (!w->blocks[i]) {
-            w->job->damaged = err->code == ERR_CORRUPT || err->code == ERR_INVALID || err->code == ERR_NOT_FOUND;
+            w->job->damaged =
+                err->code == ERR_CORRUPT || err->code == ERR_INVALID || err->code == ERR_NOT_FOUND;
             return false;
         }
-        file_map_forget(&w->blocks[i]->index_file, 0, UINT64_MAX); /* its tables were read for their checksums */
+        file_map_forget(&w->blocks[i]->index_file, 0,
+                        UINT64_MAX); /* its tables were read for their checksums */
     }
     return true;
 }
 
 /* Writes the block that comes out of all; *written false: it has no sample. */
-static bool merge(struct work *w, struct block_meta *m, const struct compact_options *o, bool *written, struct err *err)
+static bool merge(struct work *w, struct block_meta *m, const struct compact_options *o,
+                  bool *written, struct err *err)
 {
-    if (compact_blocks_with(w->c->o.fs, buf_view(&w->dir.text), w->blocks, w->n, m, o, written, err))
+    if (compact_blocks_with(w->c->o.fs, buf_view(&w->dir.text), w->blocks, w->n, m, o, written,
+                            err))
         return true;
     w->job->damaged = err->code == ERR_CORRUPT || err->code == ERR_INVALID;
     return false;
 }
 
-static bool send(struct work *w, const struct block_meta *m, struct labels labels, int64_t resolution_ms, struct str rewrites, struct err *err)
+static bool send(struct work *w, const struct block_meta *m, struct labels labels,
+                 int64_t resolution_ms, struct str rewrites, struct err *err)
 {
-    const struct thanos_meta t = { .labels = labels, .resolution_ms = resolution_ms, .source = STR("compactor"),
+    const struct thanos_meta t = { .labels = labels,
+                                   .resolution_ms = resolution_ms,
+                                   .source = STR("compactor"),
                                    .series_max_bytes = (int64_t)m->stats.series_bytes_max,
-                                   .chunk_max_bytes = (int64_t)m->stats.chunk_bytes_max, .rewrites = rewrites, .extensions = STR_EMPTY };
-    return bucket_block_upload(w->c->o.bucket, w->c->o.fs, block_dir(w, &m->ulid), &t, w->c->o.hashes, w->c->o.now(), err);
+                                   .chunk_max_bytes = (int64_t)m->stats.chunk_bytes_max,
+                                   .rewrites = rewrites,
+                                   .extensions = STR_EMPTY };
+    return bucket_block_upload(w->c->o.bucket, w->c->o.fs, block_dir(w, &m->ulid), &t,
+                               w->c->o.hashes, w->c->o.now(), err);
 }
 
 /* ---- compaction ---- */
@@ -111,7 +123,9 @@ static bool compact(struct work *w, bool vertical, struct err *err)
 {
     ASSERT(!vertical || w->c->o.vertical); /* G2 */
     struct compactor *c = w->c;
-    const struct compact_options o = { .merge = c->o.penalty ? penalty_merge : NULL, .keeps_all = true, .stop = &c->stopped };
+    const struct compact_options o = { .merge = c->o.penalty ? penalty_merge : NULL,
+                                       .keeps_all = true,
+                                       .stop = &c->stopped };
     struct ulid u = ulid_new(c->o.now(), &w->job->rng);
     struct block_meta m = { 0 };
     bool written = false;
@@ -122,7 +136,8 @@ static bool compact(struct work *w, bool vertical, struct err *err)
     for (size_t i = 0; ok && i < w->n; i++) /* a block that names no source is its own */
         for (size_t k = 0; k < w->v[i]->meta.sources_count; k++)
             block_meta_add_source(&m, &w->v[i]->meta.sources[k]);
-    ok = ok && merge(w, &m, &o, &written, err) && (!written || send(w, &m, w->group->labels, w->group->resolution_ms, STR_EMPTY, err)) &&
+    ok = ok && merge(w, &m, &o, &written, err) &&
+         (!written || send(w, &m, w->group->labels, w->group->resolution_ms, STR_EMPTY, err)) &&
          mark_sources(w, !written, &marked, err);
     if (ok && !written && marked == 0) {
         w->job->damaged = true;
@@ -132,8 +147,9 @@ static bool compact(struct work *w, bool vertical, struct err *err)
         count_one(c->stats.compactions, w->group->resolution_ms);
         if (vertical)
             count_one(c->stats.vertical_compactions, w->group->resolution_ms);
-        log_info("compacted blocks", LOG_CSTR("new", u.text), LOG_INT("sources", w->n), LOG_STR("group", buf_view(&w->group->key)),
-                 LOG_INT("samples", m.stats.samples), LOG_BOOL("overlapping_blocks", vertical));
+        log_info("compacted blocks", LOG_CSTR("new", u.text), LOG_INT("sources", w->n),
+                 LOG_STR("group", buf_view(&w->group->key)), LOG_INT("samples", m.stats.samples),
+                 LOG_BOOL("overlapping_blocks", vertical));
     }
     block_meta_deinit(&m);
     return ok;
@@ -145,21 +161,24 @@ static bool share_a_source(const struct plan *p, struct err *err)
         for (size_t k = 0; k < i; k++)
             for (size_t a = 0; a < p->v[i]->meta.sources_count; a++)
                 if (block_meta_has_source(&p->v[k]->meta, &p->v[i]->meta.sources[a]))
-                    return !err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s", p->v[k]->ulid.text, p->v[i]->ulid.text,
+                    return !err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s",
+                                    p->v[k]->ulid.text, p->v[i]->ulid.text,
                                     p->v[i]->meta.sources[a].text);
     return false;
 }
 
 /* Without leave to merge vertically an overlap is an accident, and people have to say which block is right. */
-static bool is_forbidden(const struct compactor *c, const struct block_group *g, const struct plan *p, struct err *err)
+static bool is_forbidden(const struct compactor *c, const struct block_group *g,
+                         const struct plan *p, struct err *err)
 {
     const struct bucket_block *a, *b;
     if (c->o.vertical)
         return false;
     if (!plan_overlap(g->v, g->n, &a, &b))
         return share_a_source(p, err);
-    return !err_set(err, ERR_CONFLICT, "blocks overlap: %s (%lld to %lld) and %s (%lld to %lld)", a->ulid.text, (long long)a->meta.mint,
-                    (long long)a->meta.maxt, b->ulid.text, (long long)b->meta.mint, (long long)b->meta.maxt);
+    return !err_set(err, ERR_CONFLICT, "blocks overlap: %s (%lld to %lld) and %s (%lld to %lld)",
+                    a->ulid.text, (long long)a->meta.mint, (long long)a->meta.maxt, b->ulid.text,
+                    (long long)b->meta.mint, (long long)b->meta.maxt);
 }
 
 /* Aggregates cannot be merged: such blocks stay as they are. */
@@ -167,7 +186,8 @@ static bool exclude_aggregates(struct compactor *c, const struct plan *p, struct
 {
     ASSERT(c->o.vertical); /* G2 */
     for (size_t i = 0; i < p->n; i++)
-        if (!mark(c, &p->v[i]->ulid, MARK_NO_COMPACT, "downsample-vertical-compaction", STR("downsampled blocks overlap"), err))
+        if (!mark(c, &p->v[i]->ulid, MARK_NO_COMPACT, "downsample-vertical-compaction",
+                  STR("downsampled blocks overlap"), err))
             return false;
     return true;
 }
@@ -180,7 +200,8 @@ static bool run_plan(struct work *w, const struct plan *p, struct err *err)
     if (p->kind == PLAN_NOTHING)
         return true;
     if (p->kind == PLAN_TOO_BIG)
-        return mark(w->c, &p->v[0]->ulid, MARK_NO_COMPACT, "index-size-exceeding", STR("the index of the compacted block could become too big"), err);
+        return mark(w->c, &p->v[0]->ulid, MARK_NO_COMPACT, "index-size-exceeding",
+                    STR("the index of the compacted block could become too big"), err);
     if (p->kind == PLAN_OVERLAP && w->group->resolution_ms > 0)
         return exclude_aggregates(w->c, p, err);
     counter_add_shared(&w->c->stats.runs_started, 1);
@@ -204,7 +225,8 @@ void step_compact(struct job *j)
     ASSERT(j->block == NULL);
     const struct compactor *c = j->c;
     const struct block_group *g = j->group;
-    const struct plan_options o = { .level_max = c->o.level_max, .index_bytes_max = c->o.index_bytes_max };
+    const struct plan_options o = { .level_max = c->o.level_max,
+                                    .index_bytes_max = c->o.index_bytes_max };
     const wall_ms until = c->o.now() + TURN_MS;
     struct plan p = plan_next(g->v, g->n, &o);
     struct backlog group;
@@ -231,17 +253,22 @@ static bool downsample(struct work *w, int64_t to_ms, struct err *err)
     ASSERT(to_ms > w->group->resolution_ms);
     struct compactor *c = w->c;
     struct downsampler d = { .from_ms = w->group->resolution_ms, .to_ms = to_ms };
-    const struct compact_options o = { .rewrite = downsample_series, .arg = &d, .stop = &c->stopped };
+    const struct compact_options o = { .rewrite = downsample_series,
+                                       .arg = &d,
+                                       .stop = &c->stopped };
     struct block_meta m;
     bool written = false;
     block_meta_copy(&w->v[0]->meta, &m); /* it covers the same sources and time */
     m.ulid = ulid_new(c->o.now(), &w->job->rng);
-    bool ok = work_begin(w, "downsample", err) && fetch(w, err) && merge(w, &m, &o, &written, err) &&
+    bool ok = work_begin(w, "downsample", err) && fetch(w, err) &&
+              merge(w, &m, &o, &written, err) &&
               (!written || send(w, &m, w->group->labels, to_ms, STR_EMPTY, err));
     if (ok && written)
-        log_info("downsampled block", LOG_CSTR("from", w->v[0]->ulid.text), LOG_CSTR("to", m.ulid.text), LOG_INT("resolution", to_ms));
+        log_info("downsampled block", LOG_CSTR("from", w->v[0]->ulid.text),
+                 LOG_CSTR("to", m.ulid.text), LOG_INT("resolution", to_ms));
     if (ok && !written)
-        ok = mark(c, &w->v[0]->ulid, MARK_NO_DOWNSAMPLE, "manual", STR("nothing is left of it when it is downsampled"), err);
+        ok = mark(c, &w->v[0]->ulid, MARK_NO_DOWNSAMPLE, "manual",
+                  STR("nothing is left of it when it is downsampled"), err);
     downsampler_deinit(&d);
     block_meta_deinit(&m);
     work_end(w);
@@ -267,13 +294,17 @@ void step_replace(struct job *j, block_change *change, void *arg, struct str rew
     struct block_meta m;
     bool written = false;
     block_meta_copy(&b->meta, &m);
-    m.ulid = ulid_new(ulid_time(&b->ulid) - 1, &j->rng); /* of two with equal sources the older name counts */
-    j->ok = work_begin(&w, "rewrite", &j->err) && fetch(&w, &j->err) && change(arg, w.blocks[0], &j->err) &&
-            merge(&w, &m, &o, &written, &j->err) &&
-            (!written || send(&w, &m, b->thanos.labels, b->thanos.resolution_ms, rewrites, &j->err)) &&
-            mark(c, &b->ulid, MARK_DELETION, "", written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
+    m.ulid = ulid_new(ulid_time(&b->ulid) - 1,
+                      &j->rng); /* of two with equal sources the older name counts */
+    j->ok =
+        work_begin(&w, "rewrite", &j->err) && fetch(&w, &j->err) &&
+        change(arg, w.blocks[0], &j->err) && merge(&w, &m, &o, &written, &j->err) &&
+        (!written || send(&w, &m, b->thanos.labels, b->thanos.resolution_ms, rewrites, &j->err)) &&
+        mark(c, &b->ulid, MARK_DELETION, "",
+             written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
     if (j->ok)
-        log_info("rewrote block", LOG_CSTR("from", b->ulid.text), LOG_CSTR("to", written ? m.ulid.text : "nothing"),
+        log_info("rewrote block", LOG_CSTR("from", b->ulid.text),
+                 LOG_CSTR("to", written ? m.ulid.text : "nothing"),
                  LOG_INT("series", m.stats.series));
     work_end(&w);
     block_meta_deinit(&m);
@@ -288,7 +319,8 @@ void step_clear(struct compactor *c)
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         struct str path = PATH("%.*s/%s", STR_ARG(c->o.dir), kinds[i]);
         if (!fs_remove_tree(c->o.fs, path, &err))
-            log_warn("what an earlier round left cannot be removed", LOG_STR("dir", path), LOG_ERR(&err));
+            log_warn("what an earlier round left cannot be removed", LOG_STR("dir", path),
+                     LOG_ERR(&err));
     }
 }
 

@@ -8,7 +8,8 @@
  * have none. */
 static bool is_seen(const struct block_filter *f, const struct bucket_block *b, wall_ms now)
 {
-    return block_filter_accepts(f, b, now) && !(b->marked[MARK_DELETION] && b->meta.stats.samples == 0);
+    return block_filter_accepts(f, b, now) &&
+           !(b->marked[MARK_DELETION] && b->meta.stats.samples == 0);
 }
 
 static void choose(struct compactor *c)
@@ -52,7 +53,8 @@ void view_tell_broken(const struct compactor *c)
 {
     for (size_t i = 0; i < c->all.n; i++)
         if (c->all.v[i]->state == BLOCK_BROKEN)
-            log_warn("meta.json of a block cannot be read; the block is left alone", LOG_CSTR("block", c->all.v[i]->ulid.text),
+            log_warn("meta.json of a block cannot be read; the block is left alone",
+                     LOG_CSTR("block", c->all.v[i]->ulid.text),
                      LOG_STR("err", buf_view(&c->all.v[i]->why)));
 }
 
@@ -74,5 +76,6 @@ bool view_refresh(struct compactor *c, struct err *err)
 
 const struct block_group *view_coarser(const struct compactor *c, const struct block_group *g)
 {
-    return block_groups_find(&c->groups, g->labels, g->resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H);
+    return block_groups_find(&c->groups, g->labels,
+                             g->resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H);
 }

@@ -22,19 +22,20 @@
 
 /* ---- receivers ---- */
 
-#define KIND(kind_, row_, built_, checked_, key_, go_type_, doc_) \
-    { .kind = BIND_KIND_LIST, \
-      .key = (key_), \
-      .doc = (doc_), \
-      .type = &(row_).bind, \
-      .go_type = "[]*" go_type_, \
-      .offset = offsetof(struct config_receiver, kinds[kind_].v), \
+#define KIND(kind_, row_, built_, checked_, key_, go_type_, doc_)                                  \
+    { .kind = BIND_KIND_LIST,                                                                      \
+      .key = (key_),                                                                               \
+      .doc = (doc_),                                                                               \
+      .type = &(row_).bind,                                                                        \
+      .go_type = "[]*" go_type_,                                                                   \
+      .offset = offsetof(struct config_receiver, kinds[kind_].v),                                  \
       .count_offset = offsetof(struct config_receiver, kinds[kind_].n) },
 
 static const struct bind receiver_fields[] = {
     BIND_STR(struct config_receiver, name, "name", "What routes call it.", .always = true,
              .required = "missing name in receiver"),
-    BIND_STR_MAP(struct config_receiver, labels_map, "labels", "Labels of the receiver; `name` is always one."),
+    BIND_STR_MAP(struct config_receiver, labels_map, "labels",
+                 "Labels of the receiver; `name` is always one."),
     RECEIVERS(KIND)
 };
 
@@ -48,7 +49,8 @@ static bool receiver_check(struct binding *b, void *object, struct err *err)
     for (size_t i = 0; i < r->labels_map.n; i++) {
         struct str_pair pair = r->labels_map.v[i];
         if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, r->name))
-            return err_set(err, ERR_INVALID, "receiver label \"name\" must match receiver name %s, got %s",
+            return err_set(err, ERR_INVALID,
+                           "receiver label \"name\" must match receiver name %s, got %s",
                            bind_quote(r->name).text, bind_quote(pair.value).text);
         if (!str_eq(pair.key, STR("name")))
             pairs[n++] = pair;
@@ -69,23 +71,27 @@ const struct bind_type config_receiver_bind =
 
 /* ---- The file ---- */
 
-#define TRACING_ROW \
-    BIND_POINTER(struct config, tracing, "tracing", "Export of traces.", &tracing_config_bind, .afresh = true, \
-                 .inactive = "accepted, but traces are not exported")
-#define ALERTMANAGER_ROWS(global_) \
-    BIND_OBJECT(struct config, global, "global", "What other sections inherit.", &(global_), .always = true, .afresh = true), \
-        BIND_POINTER(struct config, route, "route", "Who is notified of what.", &route_config_bind), \
-        BIND_LIST(struct config, inhibit_rules, "inhibit_rules", "Which alerts mute others.", \
-                  &inhibit_rule_config_bind, .go_type = "[]config.InhibitRule"), \
-        BIND_LIST(struct config, receivers, "receivers", "Who can be notified.", &config_receiver_bind, \
-                  .go_type = "[]config.Receiver"), \
-        BIND_STRS(struct config, templates, "templates", "Globs of template files.", .always = true), \
-        BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals", "Old form of time_intervals.", \
-                  &mute_named_interval_bind, .go_type = "[]config.MuteTimeInterval"), \
+#define TRACING_ROW                                                                                \
+    BIND_POINTER(struct config, tracing, "tracing", "Export of traces.", &tracing_config_bind,     \
+                 .afresh = true, .inactive = "accepted, but traces are not exported")
+#define ALERTMANAGER_ROWS(global_)                                                                 \
+    BIND_OBJECT(struct config, global, "global", "What other sections inherit.", &(global_),       \
+                .always = true, .afresh = true),                                                   \
+        BIND_POINTER(struct config, route, "route", "Who is notified of what.",                    \
+                     &route_config_bind),                                                          \
+        BIND_LIST(struct config, inhibit_rules, "inhibit_rules", "Which alerts mute others.",      \
+                  &inhibit_rule_config_bind, .go_type = "[]config.InhibitRule"),                   \
+        BIND_LIST(struct config, receivers, "receivers", "Who can be notified.",                   \
+                  &config_receiver_bind, .go_type = "[]config.Receiver"),                          \
+        BIND_STRS(struct config, templates, "templates", "Globs of template files.",               \
+                  .always = true),                                                                 \
+        BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals",                       \
+                  "Old form of time_intervals.", &mute_named_interval_bind,                        \
+                  .go_type = "[]config.MuteTimeInterval"),                                         \
         BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
-                  &named_interval_bind, .go_type = "[]config.TimeInterval"), \
-        TRACING_ROW, \
-        BIND_POINTER(struct config, event_recorder, "event_recorder", \
+                  &named_interval_bind, .go_type = "[]config.TimeInterval"),                       \
+        TRACING_ROW,                                                                               \
+        BIND_POINTER(struct config, event_recorder, "event_recorder",                              \
                      "Record of events (feature event-recorder).", &event_recorder_config_bind)
 
 static const struct bind config_fields[] = {
@@ -97,8 +103,8 @@ static const struct bind alertmanager_config_fields[] = {
     ALERTMANAGER_ROWS(alertmanager_global_config_bind),
 };
 static const struct bind prometheus_config_fields[] = {
-    BIND_OBJECT(struct config, global, "global", "What other sections inherit.", &prometheus_global_config_bind,
-                .always = true),
+    BIND_OBJECT(struct config, global, "global", "What other sections inherit.",
+                &prometheus_global_config_bind, .always = true),
     BIND_INLINE(struct config, prometheus, &prometheus_sections_bind),
     TRACING_ROW,
     BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
@@ -107,7 +113,8 @@ const struct bind_type config_bind =
     BIND_TYPE("config.plain", struct config, config_fields, .title = "configuration file");
 const struct bind_type alertmanager_config_bind =
     BIND_TYPE("config.plain", struct config, alertmanager_config_fields);
-const struct bind_type prometheus_config_bind = BIND_TYPE("config.plain", struct config, prometheus_config_fields);
+const struct bind_type prometheus_config_bind =
+    BIND_TYPE("config.plain", struct config, prometheus_config_fields);
 
 /* ---- Which halves ---- */
 
@@ -132,18 +139,21 @@ static bool has_alert_section(const struct yaml_node *root)
 static bool has_prometheus_section(const struct yaml_node *root)
 {
     static const struct str keys[] = {
-        STR_INIT("scrape_configs"), STR_INIT("scrape_config_files"), STR_INIT("rule_files"), STR_INIT("alerting"),
-        STR_INIT("remote_write"),   STR_INIT("remote_read"),         STR_INIT("storage"),    STR_INIT("otlp"),
+        STR_INIT("scrape_configs"), STR_INIT("scrape_config_files"),
+        STR_INIT("rule_files"),     STR_INIT("alerting"),
+        STR_INIT("remote_write"),   STR_INIT("remote_read"),
+        STR_INIT("storage"),        STR_INIT("otlp"),
         STR_INIT("runtime"),
     };
     return any_key(root, keys, ARRAY_LEN(keys)) ||
-           (!has_alert_section(root) && global_config_names_prometheus(yaml_get(root, STR("global"))));
+           (!has_alert_section(root) &&
+            global_config_names_prometheus(yaml_get(root, STR("global"))));
 }
 
 /* ---- Checks of the whole ---- */
 
-static bool finish_integrations(struct config *c, struct config_receiver *r, enum receiver_kind kind,
-                                struct str base, struct err *err)
+static bool finish_integrations(struct config *c, struct config_receiver *r,
+                                enum receiver_kind kind, struct str base, struct err *err)
 {
     const struct receiver_row *row = receiver_rows[kind];
     for (size_t i = 0; i < r->kinds[kind].n; i++) {
@@ -167,7 +177,8 @@ static bool finish_receivers(struct config *c, struct str base, struct err *err)
     for (size_t i = 0; i < c->receivers_count; i++) {
         struct config_receiver *r = &c->receivers[i];
         if (map_put(&c->receivers_by_name, r->name, r))
-            return err_set_at(err, ERR_INVALID, r->line, 0, "notification config name %s is not unique",
+            return err_set_at(err, ERR_INVALID, r->line, 0,
+                              "notification config name %s is not unique",
                               bind_quote(r->name).text);
         for (size_t k = 0; k < RECEIVER_KINDS; k++)
             if (!finish_integrations(c, r, receiver_check_order[k], base, err))
@@ -176,8 +187,8 @@ static bool finish_receivers(struct config *c, struct str base, struct err *err)
     return true;
 }
 
-static bool unique_intervals(const struct named_interval_config *v, size_t n, const char *what, struct map *names,
-                             struct err *err)
+static bool unique_intervals(const struct named_interval_config *v, size_t n, const char *what,
+                             struct map *names, struct err *err)
 {
     for (size_t i = 0; i < n; i++)
         if (map_put(names, v[i].name, names))
@@ -191,7 +202,8 @@ static bool name_is_known(const void *arg, struct str name)
     return map_get(arg, name) != NULL;
 }
 
-static bool check_alert_half(struct config *c, struct config_cursor *cursor, struct map *intervals, struct err *err)
+static bool check_alert_half(struct config *c, struct config_cursor *cursor, struct map *intervals,
+                             struct err *err)
 {
     config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
     if (!receiver_defaults_check(&c->global.receivers, err) ||
@@ -206,17 +218,20 @@ static bool check_alert_half(struct config *c, struct config_cursor *cursor, str
         return false;
 
     config_cursor_section(cursor, "mute_time_intervals");
-    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count, "mute time interval", intervals, err))
+    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count,
+                          "mute time interval", intervals, err))
         return false;
     config_cursor_section(cursor, "time_intervals");
-    if (!unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals, err))
+    if (!unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals,
+                          err))
         return false;
 
     config_cursor_section(cursor, "route");
     if (!route_config_check_intervals(c->route, name_is_known, intervals, err))
         return false;
     if (c->route->continues)
-        return err_set_at(err, ERR_INVALID, c->route->line, 0, "cannot have continue in root route");
+        return err_set_at(err, ERR_INVALID, c->route->line, 0,
+                          "cannot have continue in root route");
     return true;
 }
 
@@ -247,14 +262,16 @@ static void notice_rule_names(const struct config *c, struct notices *notices)
         const struct inhibit_rule_config *r = &c->inhibit_rules[i];
         struct notice_field field = { "name", r->name };
         if (r->name.n && map_put(&seen, r->name, &seen))
-            notice_add(notices, NOTICE_WARNING, r->line, &field, 1, "Inhibition rule name is not unique");
+            notice_add(notices, NOTICE_WARNING, r->line, &field, 1,
+                       "Inhibition rule name is not unique");
     }
     map_deinit(&seen);
 }
 
 static void resolve_paths(struct config *c, struct config_cursor *cursor)
 {
-    c->templates = config_resolve_globs(&c->arena, config_cursor_section(cursor, "templates"), c->templates);
+    c->templates =
+        config_resolve_globs(&c->arena, config_cursor_section(cursor, "templates"), c->templates);
 
     struct str base = config_cursor_section(cursor, "event_recorder");
     if (c->event_recorder && bind_is_zero(&event_recorder_config_bind, c->event_recorder))
@@ -271,14 +288,16 @@ static void resolve_paths(struct config *c, struct config_cursor *cursor)
 }
 
 /* What the sections need before they can be checked against each other. */
-static void prepare(struct config *c, const struct config_options *options, struct config_cursor *cursor)
+static void prepare(struct config *c, const struct config_options *options,
+                    struct config_cursor *cursor)
 {
     struct receiver_defaults *global = &c->global.receivers;
     if (!global->http_config) {
         global->http_config = ARENA_NEW(&c->arena, struct http_client_config);
         http_client_config_init(global->http_config);
     }
-    http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"), &c->arena);
+    http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"),
+                               &c->arena);
     struct scrape_settings *scrape = &c->global.prometheus.scrape;
     if (scrape->extra_metrics == TRISTATE_ABSENT)
         scrape->extra_metrics = options->extra_scrape_metrics ? TRISTATE_TRUE : TRISTATE_FALSE;
@@ -333,23 +352,33 @@ static void take_sections(struct config *c, const struct config *sections)
 static void notice_place(struct notices *notices, struct str field, const struct err *err)
 {
     if (err->line)
-        notice_add(notices, NOTICE_PLACE, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field), field.n ? ": " : "", err->text);
+        notice_add(notices, NOTICE_PLACE, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field),
+                   field.n ? ": " : "", err->text);
 }
 
-static bool finish_prometheus_half(struct config *c, const struct yaml_node *root, const struct config_options *options,
+static bool finish_prometheus_half(struct config *c, const struct yaml_node *root,
+                                   const struct config_options *options,
                                    struct config_cursor *cursor, struct err *err)
 {
     const struct yaml_node *global = yaml_get(root, STR("global"));
-    const struct prometheus_compose with = { .global = &c->global.prometheus, .cursor = cursor, .fs = options->fs,
-                                             .environment = options->environment, .binding = cursor->binding, .files = &c->files };
-    if (!global || bind_is_null(global)) /* upstream's defaults say more than those of a `global` that is there */
+    const struct prometheus_compose with = { .global = &c->global.prometheus,
+                                             .cursor = cursor,
+                                             .fs = options->fs,
+                                             .environment = options->environment,
+                                             .binding = cursor->binding,
+                                             .files = &c->files };
+    if (!global ||
+        bind_is_null(
+            global)) /* upstream's defaults say more than those of a `global` that is there */
         c->global.prometheus.scrape.escaping = name_escaping_text(ESCAPE_ALLOW_UTF8);
     if (c->tracing && c->tracing->tls_config)
-        http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"), &c->arena);
+        http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
+                                &c->arena);
     return prometheus_config_finish(&c->prometheus, &with, err);
 }
 
-static bool bind_sections(struct binding *b, const struct yaml_node *root, struct config *sections, struct err *err)
+static bool bind_sections(struct binding *b, const struct yaml_node *root, struct config *sections,
+                          struct err *err)
 {
     bool ok = bind_document(b, &config_bind, root, sections, err);
     if (!ok)
@@ -363,7 +392,9 @@ static bool check_source(const struct config_cursor *cursor, struct err *err)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct binding b = { .arena = &arena, .notices = cursor->binding->notices, .env = cursor->binding->env };
+    struct binding b = { .arena = &arena,
+                         .notices = cursor->binding->notices,
+                         .env = cursor->binding->env };
     struct config sections = { 0 };
     bool ok = bind_sections(&b, cursor->current->doc.root, &sections, err);
 
@@ -373,14 +404,16 @@ static bool check_source(const struct config_cursor *cursor, struct err *err)
 }
 
 /* Parses the files into c->sources and sets *root to the tree that combines them. */
-static bool parse_sources(struct config *c, struct config_cursor *cursor, const struct yaml_node **root, struct err *err)
+static bool parse_sources(struct config *c, struct config_cursor *cursor,
+                          const struct yaml_node **root, struct err *err)
 {
     for (size_t i = 0; i < cursor->count; i++) {
         struct config_source *source = &c->sources[c->sources_count++];
         source->path = arena_str(&c->arena, cursor->inputs[i].path);
         source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
         config_cursor_set(cursor, source);
-        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err) || (cursor->count > 1 && !check_source(cursor, err)))
+        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err) ||
+            (cursor->count > 1 && !check_source(cursor, err)))
             return false;
     }
 
@@ -399,7 +432,8 @@ static double hash_inputs(const struct config_cursor *cursor)
     struct buf text = { 0 };
     for (size_t i = 0; i < cursor->count; i++) {
         const struct yaml_node *root = cursor->sources[i].doc.root;
-        if (cursor->count == 1 || has_alert_section(root) || global_config_names_alertmanager(yaml_get(root, STR("global"))))
+        if (cursor->count == 1 || has_alert_section(root) ||
+            global_config_names_alertmanager(yaml_get(root, STR("global"))))
             buf_str(&text, cursor->inputs[i].text);
     }
 
@@ -408,11 +442,13 @@ static double hash_inputs(const struct config_cursor *cursor)
     return hash;
 }
 
-static bool load(struct config *c, const struct config_options *options, struct config_cursor *cursor, struct err *err)
+static bool load(struct config *c, const struct config_options *options,
+                 struct config_cursor *cursor, struct err *err)
 {
     const struct yaml_node *root;
     struct config sections = { 0 };
-    if (!parse_sources(c, cursor, &root, err) || !bind_sections(cursor->binding, root, &sections, err))
+    if (!parse_sources(c, cursor, &root, err) ||
+        !bind_sections(cursor->binding, root, &sections, err))
         return false;
     take_sections(c, &sections);
     c->hash = hash_inputs(cursor);
@@ -437,8 +473,8 @@ static bool load(struct config *c, const struct config_options *options, struct 
     return true;
 }
 
-bool config_load_files(const struct config_input *inputs, size_t count, const struct config_options *options,
-                       struct config **out, struct err *err)
+bool config_load_files(const struct config_input *inputs, size_t count,
+                       const struct config_options *options, struct config **out, struct err *err)
 {
     ASSERT(count > 0);
     struct config *c = MEM_NEW(struct config);
@@ -446,9 +482,13 @@ bool config_load_files(const struct config_input *inputs, size_t count, const st
     arena_init(&c->arena, ARENA_NO_LIMIT);
     c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
 
-    struct config_env env = { .matcher_mode = options->matcher_mode, .fs = options->fs, .local = options->local_zone };
+    struct config_env env = { .matcher_mode = options->matcher_mode,
+                              .fs = options->fs,
+                              .local = options->local_zone };
     struct binding b = { .arena = &c->arena, .env = &env };
-    struct config_cursor cursor = { .inputs = inputs, .sources = c->sources, .count = count, .binding = &b };
+    struct config_cursor cursor = {
+        .inputs = inputs, .sources = c->sources, .count = count, .binding = &b
+    };
     bool ok = load(c, options, &cursor, err);
     c->cleanups = b.cleanups;
     if (ok) {
@@ -496,7 +536,8 @@ void config_owner_release(void *config)
 
 /* ---- Queries ---- */
 
-const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind, size_t i)
+const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
+                                        size_t i)
 {
     ASSERT(i < r->kinds[kind].n);
     return (const char *)r->kinds[kind].v + i * receiver_rows[kind]->bind.size;
@@ -540,9 +581,12 @@ void config_dump(const struct config *c, struct buf *out)
     dump(c, &alertmanager_config_bind, out);
 }
 
-void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention, struct buf *out)
+void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
+                            struct buf *out)
 {
-    struct config shown = { .global = c->global, .tracing = c->tracing, .prometheus = c->prometheus }; /* not refs, which others count */
+    struct config shown = { .global = c->global,
+                            .tracing = c->tracing,
+                            .prometheus = c->prometheus }; /* not refs, which others count */
     struct tsdb_config tsdb = { .out_of_order_time_window_ms = 0 };
     struct tsdb_retention_config of_flags = *retention;
     if (c->prometheus.storage.tsdb)

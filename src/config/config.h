@@ -38,14 +38,17 @@
 #define CONFIG_BYTES_MAX YAML_BYTES_MAX
 
 struct config_options {
-    struct str path;         /* config_input.path for config_load(); config_load_files() ignores it */
+    struct str path; /* config_input.path for config_load(); config_load_files() ignores it */
     enum matcher_mode matcher_mode;
-    struct fs *fs;           /* time zones, scrape_config_files; NULL: zone names are not checked, no files are read */
-    struct zone *local_zone; /* of the location "Local"; NULL: UTC */
+    struct fs *
+        fs; /* time zones, scrape_config_files; NULL: zone names are not checked, no files are read */
+    struct zone *local_zone;   /* of the location "Local"; NULL: UTC */
     bool start_zeros;          /* of all jobs */
     bool extra_scrape_metrics; /* where the file does not say */
-    bool tsdb_path_given;    /* --storage.tsdb.path: the Prometheus half runs even without a section of its own */
-    struct str (*environment)(const char *name); /* for $NAME in external labels; empty: not set. NULL: nothing is */
+    bool
+        tsdb_path_given; /* --storage.tsdb.path: the Prometheus half runs even without a section of its own */
+    struct str (*environment)(
+        const char *name); /* for $NAME in external labels; empty: not set. NULL: nothing is */
 };
 
 /* The list of one kind: n structs of receiver_rows[kind]->bind.size bytes. */
@@ -63,12 +66,14 @@ struct config_receiver {
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 /* The i-th integration of a kind. */
-const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind, size_t i);
+const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
+                                        size_t i);
 
 struct config {
     atomic_uint refs;
     struct arena arena;
-    struct config_source *sources; /* The files, in the order given. Strings and trees are borrowed from their documents. */
+    struct config_source *
+        sources; /* The files, in the order given. Strings and trees are borrowed from their documents. */
     size_t sources_count;
 
     bool alert_half; /* a section of Alertmanager is there */
@@ -81,7 +86,7 @@ struct config {
     struct str_list templates; /* globs, resolved against the directory of their file */
     struct named_interval_config *mute_time_intervals, *time_intervals;
     size_t mute_time_intervals_count, time_intervals_count;
-    struct tracing_config *tracing;              /* NULL: none */
+    struct tracing_config *tracing;               /* NULL: none */
     struct event_recorder_config *event_recorder; /* NULL: none */
 
     struct prometheus_config prometheus;
@@ -96,12 +101,13 @@ struct config {
 
 /* *out has one reference. Notices are appended, on failure too (hints); may be NULL. Errors: ERR_INVALID in upstream's
  * words, ERR_LIMIT. */
-MUST_CHECK bool config_load(struct str text, const struct config_options *options, struct config **out,
-                            struct notices *notices, struct err *err);
+MUST_CHECK bool config_load(struct str text, const struct config_options *options,
+                            struct config **out, struct notices *notices, struct err *err);
 /* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and the errors are those of
  * config_load(). With more than one file, an error message begins with the file that it concerns, if there is one. */
-MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count, const struct config_options *options,
-                                  struct config **out, struct err *err);
+MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count,
+                                  const struct config_options *options, struct config **out,
+                                  struct err *err);
 /* Any thread; NULL is fine. */
 const struct config *config_retain(const struct config *c);
 void config_release(const struct config *c);
@@ -109,12 +115,14 @@ void config_release(const struct config *c);
 void config_owner_retain(void *config);
 void config_owner_release(void *config);
 
-const struct config_receiver *config_receiver_find(const struct config *c, struct str name); /* NULL if unknown */
+const struct config_receiver *config_receiver_find(const struct config *c,
+                                                   struct str name); /* NULL if unknown */
 /* The effective configuration of the alert half as YAML, secrets as <secret>: config.original of the status API. */
 void config_dump(const struct config *c, struct buf *out);
 /* The same of the Prometheus half: what /api/v1/status/config shows. `retention` is what the flags say; it is shown where the
  * file says nothing. */
-void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention, struct buf *out);
+void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
+                            struct buf *out);
 double config_hash(struct str text);
 
 /* The table of the whole file, for generators; what the dump of each half shows. */

@@ -10,42 +10,53 @@
 #define SCRAPE_INTERVAL_DEFAULT_MS (60 * 1000)
 #define SCRAPE_TIMEOUT_DEFAULT_MS  (10 * 1000)
 
-#define ROW(kind_, field_, key_, ...) kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
+#define ROW(kind_, field_, key_, ...)                                                              \
+    kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
 #define PROMETHEUS_KEY(type_, member_, kind_, ...) ROW(kind_, member_, __VA_ARGS__),
-#define LIMIT(field_, key_, doc_) ROW(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
+#define LIMIT(field_, key_, doc_)                  ROW(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
 
 static const struct bind prometheus_fields[] = {
-    ROW(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.", &duration_scalar,
-        .fallback = "1m"),
-    ROW(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout", "When a scrape is given up; 10s, at most the interval.",
-        &duration_scalar),
+    ROW(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.",
+        &duration_scalar, .fallback = "1m"),
+    ROW(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout",
+        "When a scrape is given up; 10s, at most the interval.", &duration_scalar),
     ROW(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
         .go_type = "[]config.ScrapeProtocol"),
     PROMETHEUS_GLOBAL_KEYS(PROMETHEUS_KEY)
-    ROW(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file", "File of the scrape failure log."),
-    ROW(BIND_STR_MAP, external_labels, "external_labels", "Labels of this server, for other systems; $NAME is the environment's.",
-        .afresh = true),
-    ROW(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit", "Largest body of a scrape; 0: none.", &size_scalar),
+        ROW(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file",
+            "File of the scrape failure log."),
+    ROW(BIND_STR_MAP, external_labels, "external_labels",
+        "Labels of this server, for other systems; $NAME is the environment's.", .afresh = true),
+    ROW(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit",
+        "Largest body of a scrape; 0: none.", &size_scalar),
     LIMIT(samples, "sample_limit", "Most samples of a scrape; 0: none."),
     LIMIT(targets, "target_limit", "Most targets of a job; 0: none."),
     LIMIT(labels, "label_limit", "Most labels of a sample; 0: none."),
     LIMIT(label_name_length, "label_name_length_limit", "Longest label name; 0: none."),
     LIMIT(label_value_length, "label_value_length_limit", "Longest label value; 0: none."),
-    LIMIT(keep_dropped_targets, "keep_dropped_targets", "How many dropped targets are remembered; 0: all."),
-    ROW(BIND_SCALAR, scrape.validation, "metric_name_validation_scheme", "utf8 or legacy.", &name_validation_scalar),
-    ROW(BIND_STR, scrape.escaping, "metric_name_escaping_scheme", "allow-utf-8, underscores, dots or values."),
-    ROW(BIND_TRISTATE, scrape.native_histograms, "scrape_native_histograms", "Whether native histograms are taken."),
+    LIMIT(keep_dropped_targets, "keep_dropped_targets",
+          "How many dropped targets are remembered; 0: all."),
+    ROW(BIND_SCALAR, scrape.validation, "metric_name_validation_scheme", "utf8 or legacy.",
+        &name_validation_scalar),
+    ROW(BIND_STR, scrape.escaping, "metric_name_escaping_scheme",
+        "allow-utf-8, underscores, dots or values."),
+    ROW(BIND_TRISTATE, scrape.native_histograms, "scrape_native_histograms",
+        "Whether native histograms are taken."),
     ROW(BIND_TRISTATE, scrape.classic_to_nhcb, "convert_classic_histograms_to_nhcb",
         "Store classic histograms as native ones."),
     ROW(BIND_TRISTATE, scrape.always_classic_histograms, "always_scrape_classic_histograms",
         "Keep classic histograms beside native ones."),
-    ROW(BIND_TRISTATE, scrape.extra_metrics, "extra_scrape_metrics", "Report limits and timeouts of scrapes as series."),
+    ROW(BIND_TRISTATE, scrape.extra_metrics, "extra_scrape_metrics",
+        "Report limits and timeouts of scrapes as series."),
 };
 static const struct bind_type prometheus_global_bind =
     BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
 
-#define ALERTMANAGER_KEY(type_, member_, kind_, ...) kind_(struct global_config, member_, __VA_ARGS__),
-#define ALERT_HALF ALERTMANAGER_GLOBAL_KEYS(ALERTMANAGER_KEY) BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
+#define ALERTMANAGER_KEY(type_, member_, kind_, ...)                                               \
+    kind_(struct global_config, member_, __VA_ARGS__),
+#define ALERT_HALF                                                                                 \
+    ALERTMANAGER_GLOBAL_KEYS(ALERTMANAGER_KEY)                                                     \
+    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
 #define PROMETHEUS_HALF BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
 
 static const struct bind global_fields[] = { ALERT_HALF, PROMETHEUS_HALF };
@@ -75,7 +86,8 @@ static void fill_switches(struct scrape_settings *s)
 {
     s->native_histograms = s->native_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
     s->classic_to_nhcb = s->classic_to_nhcb == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
-    s->always_classic_histograms = s->always_classic_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
+    s->always_classic_histograms =
+        s->always_classic_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
 }
 
 void global_config_fill(struct global_config *g)
@@ -86,7 +98,8 @@ void global_config_fill(struct global_config *g)
     if (g->prometheus.evaluation_interval_ms == 0)
         g->prometheus.evaluation_interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
     if (s->timeout_ms == 0)
-        s->timeout_ms = s->interval_ms < SCRAPE_TIMEOUT_DEFAULT_MS ? s->interval_ms : SCRAPE_TIMEOUT_DEFAULT_MS;
+        s->timeout_ms =
+            s->interval_ms < SCRAPE_TIMEOUT_DEFAULT_MS ? s->interval_ms : SCRAPE_TIMEOUT_DEFAULT_MS;
     if (s->validation.n == 0)
         s->validation = STR("utf8");
     fill_switches(s);
@@ -98,9 +111,11 @@ static bool check_external_labels(const struct prometheus_global_config *g, stru
     for (size_t i = 0; i < g->external_labels.n; i++) {
         struct str_pair pair = g->external_labels.v[i];
         if (!(legacy ? label_name_is_classic(pair.key) : label_name_is_utf8(pair.key)))
-            return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(pair.key).text);
+            return err_set(err, ERR_INVALID, "%s is not a valid label name",
+                           bind_quote(pair.key).text);
         if (!utf8_valid(pair.value))
-            return err_set(err, ERR_INVALID, "%s is not a valid label value", bind_quote(pair.value).text);
+            return err_set(err, ERR_INVALID, "%s is not a valid label value",
+                           bind_quote(pair.value).text);
     }
     return true;
 }
@@ -121,8 +136,9 @@ static bool global_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-void prometheus_global_expand(struct prometheus_global_config *g, struct str (*environment)(const char *name),
-                              struct arena *a, struct notices *notices)
+void prometheus_global_expand(struct prometheus_global_config *g,
+                              struct str (*environment)(const char *name), struct arena *a,
+                              struct notices *notices)
 {
     size_t n = g->external_labels.n, kept = 0;
     struct str_pair *pairs = arena_alloc_array(a, n, sizeof *pairs);
@@ -141,8 +157,8 @@ void prometheus_global_expand(struct prometheus_global_config *g, struct str (*e
 }
 
 const struct bind_type global_config_bind =
-    BIND_TYPE("config.plain", struct global_config, global_fields, .title = "global", .check = global_check,
-              .null_defaults = true);
+    BIND_TYPE("config.plain", struct global_config, global_fields, .title = "global",
+              .check = global_check, .null_defaults = true);
 const struct bind_type alertmanager_global_config_bind =
     BIND_TYPE("config.plain", struct global_config, alertmanager_fields, .title = "global");
 const struct bind_type prometheus_global_config_bind =

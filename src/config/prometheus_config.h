@@ -21,7 +21,7 @@ struct tsdb_retention_config { /* 0 is not set */
 struct tsdb_config {
     int64_t out_of_order_time_window_ms, out_of_order_shown_ms;
     double stale_series_compaction_threshold;
-    struct str chunk_encoding_floats; /* "", "xor", "xor2" */
+    struct str chunk_encoding_floats;        /* "", "xor", "xor2" */
     struct tsdb_retention_config *retention; /* NULL: none */
 };
 struct exemplars_config {
@@ -39,8 +39,9 @@ struct prometheus_config {
     bool present; /* any of its sections is there, or tsdb_path_given */
     struct runtime_config runtime;
     struct alerting_config alerting;
-    struct str_list rule_files, scrape_config_files; /* paths and globs; looked up by who reads them */
-    struct scrape_config *scrape_configs;            /* of the main file */
+    struct str_list rule_files,
+        scrape_config_files;              /* paths and globs; looked up by who reads them */
+    struct scrape_config *scrape_configs; /* of the main file */
     size_t scrape_configs_count;
     struct storage_config storage;
     struct remote_write_config *remote_write;
@@ -69,12 +70,14 @@ struct prometheus_compose {
     struct fs *fs;                               /* NULL: scrape_config_files are not read */
     struct str (*environment)(const char *name); /* NULL: nothing is set */
     struct binding *binding;                     /* arena, notices, cleanups */
-    struct config_file **files;                  /* those read, also when it fails: the caller's to free */
+    struct config_file **files; /* those read, also when it fails: the caller's to free */
 };
-struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs); /* against that directory */
+struct str_list config_resolve_globs(struct arena *a, struct str base,
+                                     struct str_list globs); /* against that directory */
 
 /* Checks the sections against each other in upstream's order and finishes them. */
-MUST_CHECK bool prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *with, struct err *err);
+MUST_CHECK bool prometheus_config_finish(struct prometheus_config *p,
+                                         const struct prometheus_compose *with, struct err *err);
 
 /* An agent scrapes and sends: it has neither rules, alerts nor anybody who asks. ERR_INVALID names the section. */
 MUST_CHECK bool prometheus_config_check_agent(const struct prometheus_config *p, struct err *err);

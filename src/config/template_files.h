@@ -12,6 +12,7 @@
 #include <stdbool.h>
 
 /* No match is fine. Errors: a bad pattern, a file that cannot be read or parsed. */
-MUST_CHECK bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob, struct err *err);
+MUST_CHECK bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob,
+                                     struct err *err);
 
 #endif

@@ -8,7 +8,8 @@ static bool client_type_read(struct binding *b, struct str text, void *out, stru
 {
     (void)b;
     if (!str_eq(text, STR("http")) && !str_eq(text, STR("grpc")))
-        return err_set(err, ERR_INVALID, "expected tracing client type to be to be http or grpc, but got %.*s",
+        return err_set(err, ERR_INVALID,
+                       "expected tracing client type to be to be http or grpc, but got %.*s",
                        STR_ARG(text));
     *(struct str *)out = text;
     return true;
@@ -21,11 +22,13 @@ static const struct bind_scalar client_type_scalar = {
 
 static const struct bind header_fields[] = {
     BIND_STRS(struct tracing_header, values, "values", "Values."),
-    BIND_STRS(struct tracing_header, secrets, "secrets", "Values that are not shown.", .secret = true),
+    BIND_STRS(struct tracing_header, secrets, "secrets", "Values that are not shown.",
+              .secret = true),
     BIND_STRS(struct tracing_header, files, "files", "Files of values."),
 };
 
-static enum bind_result header_read_text(struct binding *b, const struct yaml_node *node, void *object, bool *taken)
+static enum bind_result header_read_text(struct binding *b, const struct yaml_node *node,
+                                         void *object, bool *taken)
 {
     *taken = node->kind != YAML_MAPPING && node->kind != YAML_SEQUENCE;
     return *taken ? bind_read_str(b, node, &((struct tracing_header *)object)->text) : BIND_OK;
@@ -40,8 +43,8 @@ static bool header_emit_text(struct yaml_emitter *e, const void *object)
 }
 
 static const struct bind_type header_bind =
-    BIND_TYPE("config.Header", struct tracing_header, header_fields, .title = "headers", .parse_short = header_read_text,
-              .emit_short = header_emit_text);
+    BIND_TYPE("config.Header", struct tracing_header, header_fields, .title = "headers",
+              .parse_short = header_read_text, .emit_short = header_emit_text);
 
 #define ROW(kind_, field_, ...) kind_(struct tracing_config, field_, #field_, __VA_ARGS__)
 
@@ -53,7 +56,8 @@ static const struct bind fields[] = {
     ROW(BIND_POINTER, tls_config, "TLS settings.", &http_tls_config_bind),
     ROW(BIND_MAP, headers, "Further headers.", &header_bind, .go_type = "map[string]config.Header"),
     ROW(BIND_STR, compression, "gzip."),
-    BIND_SCALAR(struct tracing_config, timeout_ms, "timeout", "Bound of one export.", &duration_scalar),
+    BIND_SCALAR(struct tracing_config, timeout_ms, "timeout", "Bound of one export.",
+                &duration_scalar),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -63,12 +67,15 @@ static bool check(struct binding *b, void *object, struct err *err)
     for (size_t i = 0; i < c->headers_count; i++) {
         struct str name = c->headers[i].name;
         if (c->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
-            return err_set(err, ERR_INVALID, "custom authorization header configuration is not yet supported");
+            return err_set(err, ERR_INVALID,
+                           "custom authorization header configuration is not yet supported");
         if (c->headers[i].text.n && remote_header_is_reserved(name))
-            return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed", STR_ARG(name));
+            return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed",
+                           STR_ARG(name));
     }
     if (c->compression.n && !str_eq(c->compression, STR("gzip")))
-        return err_set(err, ERR_INVALID, "invalid compression type %.*s provided, valid options: gzip",
+        return err_set(err, ERR_INVALID,
+                       "invalid compression type %.*s provided, valid options: gzip",
                        STR_ARG(c->compression));
     return true;
 }

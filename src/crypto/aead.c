@@ -24,10 +24,14 @@ void crypto_init(void)
 static gnutls_cipher_algorithm_t cipher_for(size_t key_bytes)
 {
     switch (key_bytes) {
-    case 16: return GNUTLS_CIPHER_AES_128_GCM;
-    case 24: return GNUTLS_CIPHER_AES_192_GCM;
-    case 32: return GNUTLS_CIPHER_AES_256_GCM;
-    default: return GNUTLS_CIPHER_UNKNOWN;
+    case 16:
+        return GNUTLS_CIPHER_AES_128_GCM;
+    case 24:
+        return GNUTLS_CIPHER_AES_192_GCM;
+    case 32:
+        return GNUTLS_CIPHER_AES_256_GCM;
+    default:
+        return GNUTLS_CIPHER_UNKNOWN;
     }
 }
 
@@ -65,27 +69,29 @@ static const void *bytes_of(struct str s)
     return s.n ? s.p : "";
 }
 
-void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad, struct str plain, struct buf *out)
+void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+               struct str plain, struct buf *out)
 {
     size_t n = plain.n + AEAD_TAG_BYTES;
     buf_reserve(out, n);
-    int rc = gnutls_aead_cipher_encrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n, AEAD_TAG_BYTES,
-                                        bytes_of(plain), plain.n, out->p + out->n, &n);
+    int rc =
+        gnutls_aead_cipher_encrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
+                                   AEAD_TAG_BYTES, bytes_of(plain), plain.n, out->p + out->n, &n);
     ASSERT(rc == 0);
     ASSERT(n == plain.n + AEAD_TAG_BYTES);
     out->n += n;
     out->p[out->n] = 0;
 }
 
-bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad, struct str sealed,
-               struct buf *out)
+bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+               struct str sealed, struct buf *out)
 {
     if (sealed.n < AEAD_TAG_BYTES)
         return false;
     size_t n = sealed.n - AEAD_TAG_BYTES;
     buf_reserve(out, n + 1);
-    int rc = gnutls_aead_cipher_decrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n, AEAD_TAG_BYTES,
-                                        sealed.p, sealed.n, out->p + out->n, &n);
+    int rc = gnutls_aead_cipher_decrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
+                                        AEAD_TAG_BYTES, sealed.p, sealed.n, out->p + out->n, &n);
     if (rc == 0)
         out->n += n;
     out->p[out->n] = 0;

@@ -24,10 +24,11 @@ struct aead;
 MUST_CHECK struct aead *aead_new(struct str key, struct err *err);
 void aead_free(struct aead *a);
 /* Appends ciphertext and tag. A nonce is used once per key: random, 12 bytes. */
-void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad, struct str plain, struct buf *out);
+void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+               struct str plain, struct buf *out);
 /* Appends the plaintext; false, with nothing appended, if the tag does not match. */
-MUST_CHECK bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad, struct str sealed,
-                          struct buf *out);
+MUST_CHECK bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+                          struct str sealed, struct buf *out);
 
 /* True if equal; the time depends on the lengths only. */
 bool crypto_equal(struct str a, struct str b);
@@ -40,6 +41,6 @@ struct guarded {
 };
 void guarded_set(struct guarded *g, struct str bytes); /* copies; frees what was there */
 void guarded_free(struct guarded *g);                  /* wipes; fine if empty */
-void crypto_wipe(void *p, size_t n); /* not optimised away */
+void crypto_wipe(void *p, size_t n);                   /* not optimised away */
 
 #endif

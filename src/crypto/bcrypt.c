@@ -12,7 +12,8 @@ enum { HASH_BYTES = 60, PASSWORD_BYTES_MAX = 72, COST_MIN = 4, COST_MAX = 31 };
 /* $2b$12$<22 of salt><31 of hash> in bcrypt's base 64. */
 int bcrypt_cost(struct str hash)
 {
-    if (hash.n != HASH_BYTES || !str_starts(hash, STR("$2")) || hash.p[3] != '$' || hash.p[6] != '$')
+    if (hash.n != HASH_BYTES || !str_starts(hash, STR("$2")) || hash.p[3] != '$' ||
+        hash.p[6] != '$')
         return 0;
     if (hash.p[2] != 'a' && hash.p[2] != 'b' && hash.p[2] != 'y')
         return 0;
@@ -37,7 +38,8 @@ bool bcrypt_check(struct str hash, struct str password)
     char setting[HASH_BYTES + 1] = { 0 }, phrase[PASSWORD_BYTES_MAX + 1] = { 0 };
     memcpy(setting, hash.p, HASH_BYTES);
     if (password.n)
-        memcpy(phrase, password.p, password.n < PASSWORD_BYTES_MAX ? password.n : PASSWORD_BYTES_MAX);
+        memcpy(phrase, password.p,
+               password.n < PASSWORD_BYTES_MAX ? password.n : PASSWORD_BYTES_MAX);
     struct crypt_data *work = MEM_NEW(struct crypt_data);
     const char *got = crypt_r(phrase, setting, work);
     bool same = got && got[0] != '*' && crypto_equal(str_c(got), hash);

@@ -107,7 +107,8 @@ uint64_t hash_xxh64(struct str in)
     return XXH64(bytes_of(in), in.n, 0);
 }
 
-_Static_assert(sizeof(XXH64_state_t) <= sizeof(struct xxh64_stream), "the caller's storage is large enough");
+_Static_assert(sizeof(XXH64_state_t) <= sizeof(struct xxh64_stream),
+               "the caller's storage is large enough");
 
 void xxh64_start(struct xxh64_stream *x)
 {

@@ -12,7 +12,8 @@
 #define UUID_TEXT_BYTES 36
 #define ULID_TEXT_BYTES 26
 
-void uuid_v4_text(const uint8_t random[16], char out[UUID_TEXT_BYTES + 1]); /* version and variant bits are set here */
+void uuid_v4_text(const uint8_t random[16],
+                  char out[UUID_TEXT_BYTES + 1]); /* version and variant bits are set here */
 /* What Go's parser takes for one: also without dashes, in braces (whatever they are) and as a URN. */
 bool uuid_valid(struct str s);
 

@@ -35,7 +35,8 @@ static bool load_private(struct str pem, gnutls_privkey_t *key, struct err *err)
     return true;
 }
 
-bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature, struct err *err)
+bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature,
+              struct err *err)
 {
     ASSERT((size_t)hash < ARRAY_LEN(digests));
     if (key_pem.n > UINT16_MAX || message.n > UINT32_MAX)

@@ -12,7 +12,7 @@
 enum rsa_hash { RSA_SHA256, RSA_SHA384, RSA_SHA512 };
 
 /* Appends the signature of `message`. */
-MUST_CHECK bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature,
-                         struct err *err);
+MUST_CHECK bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message,
+                         struct buf *signature, struct err *err);
 
 #endif

@@ -6,19 +6,24 @@
 #include "http/url.h"
 #include "model/labels.h"
 
-#define FINGERPRINT_SHOWN 8    /* enough for --alert to find one among some thousands */
-#define COMPARED_MAX      500  /* alerts whose labels are compared, each with each */
-#define SHARED_BYTES_MIN  6    /* fewer are not worth leaving out */
+#define FINGERPRINT_SHOWN 8   /* enough for --alert to find one among some thousands */
+#define COMPARED_MAX      500 /* alerts whose labels are compared, each with each */
+#define SHARED_BYTES_MIN  6   /* fewer are not worth leaving out */
 
 static bool read_alert(struct ctl *c, struct json_reader *r, struct shown_alert *a)
 {
     const struct ctl_member members[] = {
-        { "labels", .labels = &a->labels },            { "annotations", .labels = &a->annotations },
-        { "startsAt", .time = &a->starts_at },         { "endsAt", .time = &a->ends_at },
-        { "generatorURL", .text = &a->generator_url }, { "fingerprint", .text = &a->fingerprint },
-        { "status.state", .text = &a->state },         { 0 },
+        { "labels", .labels = &a->labels },
+        { "annotations", .labels = &a->annotations },
+        { "startsAt", .time = &a->starts_at },
+        { "endsAt", .time = &a->ends_at },
+        { "generatorURL", .text = &a->generator_url },
+        { "fingerprint", .text = &a->fingerprint },
+        { "status.state", .text = &a->state },
+        { 0 },
     };
-    return jr_raw(r, &a->raw) && (ctl_read_json(c->arena, a->raw, members, &c->err) || jr_fail(r, "not an alert"));
+    return jr_raw(r, &a->raw) &&
+           (ctl_read_json(c->arena, a->raw, members, &c->err) || jr_fail(r, "not an alert"));
 }
 
 bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count)
@@ -47,7 +52,8 @@ struct str alerts_map_text(struct arena *a, struct labels ls)
 {
     struct str *parts = arena_alloc_array(a, ls.n, sizeof *parts);
     for (size_t i = 0; i < ls.n; i++)
-        parts[i] = arena_concat(a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
+        parts[i] = arena_concat(
+            a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
     str_sort(parts, ls.n);
     struct buf out = { 0 };
     for (size_t i = 0; i < ls.n; i++) {
@@ -69,7 +75,8 @@ static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
 {
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 4);
-    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Starts At"), STR_INIT("Summary"), STR_INIT("State") };
+    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
+                                        STR_INIT("Summary"), STR_INIT("State") };
     for (size_t i = 0; i < ARRAY_LEN(heads); i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
@@ -82,7 +89,8 @@ static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
 }
 
 /* Do all alerts of this name have this label with this value? If not, *shared is how many bytes all of their values begin with. */
-static bool is_common(const struct shown_alert *v, size_t n, struct str alertname, const struct label *l, size_t *shared)
+static bool is_common(const struct shown_alert *v, size_t n, struct str alertname,
+                      const struct label *l, size_t *shared)
 {
     bool common = n <= COMPARED_MAX;
     *shared = common ? l->value.n : 0;
@@ -115,7 +123,8 @@ enum room { ROOM_AMPLE, ROOM_TIGHT };
 
 /* The labels but for the name: first those that tell the alert from others of its name, since the end may be cut off. Returns how many
  * runes these are. */
-static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n, const struct shown_alert *a, enum room room)
+static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n,
+                          const struct shown_alert *a, enum room room)
 {
     struct buf telling = { 0 }, rest = { 0 };
     struct str name = alerts_map_value(a->labels, STR("alertname"));
@@ -137,8 +146,9 @@ static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size
 /* On a terminal: no two alerts look alike, and a line is a line. Where there is no room for both, the summary gives way to the labels. */
 static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t n, enum room room)
 {
-    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Alert"),  STR_INIT("State"),
-                                        STR_INIT("Starts At"), STR_INIT("Labels"), STR_INIT("Summary") };
+    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
+                                        STR_INIT("State"),     STR_INIT("Starts At"),
+                                        STR_INIT("Labels"),    STR_INIT("Summary") };
     enum { LABELS_COLUMN = 4 };
     struct ctl_table t;
     size_t *telling = arena_alloc_array(c->arena, n, sizeof *telling);
@@ -167,8 +177,9 @@ static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
 {
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 6);
-    static const struct str heads[] = { STR_INIT("Labels"), STR_INIT("Annotations"), STR_INIT("Starts At"),
-                                        STR_INIT("Ends At"), STR_INIT("Generator URL"), STR_INIT("State") };
+    static const struct str heads[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
+                                        STR_INIT("Starts At"),     STR_INIT("Ends At"),
+                                        STR_INIT("Generator URL"), STR_INIT("State") };
     for (size_t i = 0; i < ARRAY_LEN(heads); i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
@@ -236,9 +247,12 @@ void alerts_matchers_query(const struct matchers *ms, struct buf *q)
 
 struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a)
 {
-    struct matchers ms = { .v = arena_alloc_array(c->arena, a->labels.n, sizeof *ms.v), .n = a->labels.n };
+    struct matchers ms = { .v = arena_alloc_array(c->arena, a->labels.n, sizeof *ms.v),
+                           .n = a->labels.n };
     for (size_t i = 0; i < ms.n; i++)
-        ms.v[i] = (struct matcher){ .op = MATCH_EQ, .name = a->labels.v[i].name, .value = a->labels.v[i].value };
+        ms.v[i] = (struct matcher){ .op = MATCH_EQ,
+                                    .name = a->labels.v[i].name,
+                                    .value = a->labels.v[i].value };
     return ms;
 }
 
@@ -251,7 +265,8 @@ int ctl_alert_query(struct ctl *c)
     buf_printf(&q, "&inhibited=%s", c->f.inhibited ? "true" : "false");
     if (c->f.receiver.n)
         http_form_add(&q, "receiver", c->f.receiver);
-    buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false", c->f.unprocessed ? "true" : "false");
+    buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false",
+               c->f.unprocessed ? "true" : "false");
     struct str path = arena_str_take(c->arena, &q), body;
     if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", "fingerprint", &body))
         return ctl_fail(c);
@@ -261,8 +276,10 @@ int ctl_alert_query(struct ctl *c)
 int ctl_alert_add(struct ctl *c)
 {
     struct labels labels, annotations;
-    if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must be specified as key=value pairs", &labels) ||
-        !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs", &annotations))
+    if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must be specified as key=value pairs",
+                         &labels) ||
+        !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs",
+                         &annotations))
         return ctl_fail(c);
     struct go_time start = { .t = WIRE_TIME_ZERO }, end = { .t = WIRE_TIME_ZERO };
     if ((c->f.start.n && !ctl_parse_time(c->f.start, &start, &c->err)) ||
@@ -284,5 +301,7 @@ int ctl_alert_add(struct ctl *c)
     jw_object_end(&w);
     jw_array_end(&w);
     struct str text = arena_str_take(c->arena, &body), answer;
-    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &answer) ? 0 : ctl_fail(c);
+    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &answer)
+               ? 0
+               : ctl_fail(c);
 }

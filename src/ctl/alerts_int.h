@@ -12,7 +12,8 @@ struct shown_alert {
     size_t position; /* in the answer: among alerts of one start it decides */
 };
 
-MUST_CHECK bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count);
+MUST_CHECK bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out,
+                            size_t *count);
 /* The same list as a query prints it, by --output; `body` is what json prints. */
 MUST_CHECK bool alerts_print(struct ctl *c, struct str body);
 void alerts_sort(struct shown_alert *v, size_t n); /* the newest last */

@@ -13,11 +13,14 @@ static struct objstore *open_bucket(struct ctl *c)
     struct buf text = { 0 };
     struct objstore *o = NULL;
     buf_str(&text, c->f.bucket_config);
-    bool ok = c->f.bucket_config_file.n == 0 || fs_read_file(fs_posix(), c->f.bucket_config_file, CONFIG_BYTES_MAX, &text, &c->err);
+    bool ok = c->f.bucket_config_file.n == 0 ||
+              fs_read_file(fs_posix(), c->f.bucket_config_file, CONFIG_BYTES_MAX, &text, &c->err);
     if (ok && text.n == 0)
-        ok = err_set(&c->err, ERR_INVALID, "either --objstore.config or --objstore.config-file is needed");
+        ok = err_set(&c->err, ERR_INVALID,
+                     "either --objstore.config or --objstore.config-file is needed");
     if (ok)
-        o = objstore_open(buf_view(&text), env_get, fs_posix(), STR("tocsinctl/" TOCSIN_VERSION), &c->err);
+        o = objstore_open(buf_view(&text), env_get, fs_posix(), STR("tocsinctl/" TOCSIN_VERSION),
+                          &c->err);
     buf_deinit(&text);
     return o;
 }
@@ -25,10 +28,15 @@ static struct objstore *open_bucket(struct ctl *c)
 /* ---- ls ---- */
 
 static const char *const state_names[] = {
-    [BLOCK_UNREAD] = "unread", [BLOCK_WHOLE] = "whole", [BLOCK_PARTIAL] = "partial", [BLOCK_BROKEN] = "broken",
+    [BLOCK_UNREAD] = "unread",
+    [BLOCK_WHOLE] = "whole",
+    [BLOCK_PARTIAL] = "partial",
+    [BLOCK_BROKEN] = "broken",
 };
 static const char *const mark_names[BLOCK_MARKS] = {
-    [MARK_DELETION] = "deletion", [MARK_NO_COMPACT] = "no-compact", [MARK_NO_DOWNSAMPLE] = "no-downsample",
+    [MARK_DELETION] = "deletion",
+    [MARK_NO_COMPACT] = "no-compact",
+    [MARK_NO_DOWNSAMPLE] = "no-downsample",
 };
 
 static struct str marks_text(struct arena *a, const struct bucket_block *b)
@@ -57,7 +65,10 @@ static void row(struct ctl *c, struct ctl_table *t, const struct bucket_block *b
     ctl_table_cell(t, ulid_str(&b->ulid));
     ctl_table_cell(t, whole ? time_text(c->arena, b->meta.mint) : str_c(state_names[b->state]));
     ctl_table_cell(t, whole ? time_text(c->arena, b->meta.maxt) : STR_EMPTY);
-    ctl_table_cell(t, whole ? str_c(resolutions[r == RESOLUTION_RAW ? 0 : r == RESOLUTION_5M ? 1 : 2]) : STR_EMPTY);
+    ctl_table_cell(t, whole ? str_c(resolutions[r == RESOLUTION_RAW  ? 0
+                                                : r == RESOLUTION_5M ? 1
+                                                                     : 2])
+                            : STR_EMPTY);
     ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.series));
     ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.samples));
     ctl_table_cell(t, arena_printf(c->arena, "%.1f MiB", (double)b->size_bytes / (1 << 20)));
@@ -68,7 +79,8 @@ static void row(struct ctl *c, struct ctl_table *t, const struct bucket_block *b
 
 static void print_table(struct ctl *c, const struct bucket_blocks *all)
 {
-    static const char *const heads[] = { "Block", "From", "Until", "Resolution", "Series", "Samples", "Size", "Labels", "Marks" };
+    static const char *const heads[] = { "Block",   "From", "Until",  "Resolution", "Series",
+                                         "Samples", "Size", "Labels", "Marks" };
     struct ctl_table t;
     ctl_table_init(&t, c->arena, ARRAY_LEN(heads));
     for (size_t i = 0; i < ARRAY_LEN(heads); i++)
@@ -85,9 +97,15 @@ static void print_json(struct ctl *c, const struct bucket_blocks *all)
     jw_array(&w);
     for (size_t i = 0; i < all->n; i++) {
         const struct bucket_block *b = all->v[i];
-        const struct { struct str name; int64_t v; } numbers[] = {
-            { STR("minTime"), b->meta.mint }, { STR("maxTime"), b->meta.maxt }, { STR("resolution"), b->thanos.resolution_ms },
-            { STR("series"), (int64_t)b->meta.stats.series }, { STR("samples"), (int64_t)b->meta.stats.samples },
+        const struct {
+            struct str name;
+            int64_t v;
+        } numbers[] = {
+            { STR("minTime"), b->meta.mint },
+            { STR("maxTime"), b->meta.maxt },
+            { STR("resolution"), b->thanos.resolution_ms },
+            { STR("series"), (int64_t)b->meta.stats.series },
+            { STR("samples"), (int64_t)b->meta.stats.samples },
             { STR("bytes"), (int64_t)b->size_bytes },
         };
         jw_object(&w);
@@ -144,7 +162,8 @@ static bool mark_one(struct ctl *c, struct bucket *b, struct str name, enum bloc
         return false;
     if (!there)
         return err_set(&c->err, ERR_NOT_FOUND, "there is no block %s", u.text);
-    if (!bucket_block_mark(b, &u, mark, STR("manual"), c->f.bucket_details, clock_wall_ms(), &added, &c->err))
+    if (!bucket_block_mark(b, &u, mark, STR("manual"), c->f.bucket_details, clock_wall_ms(), &added,
+                           &c->err))
         return false;
     buf_printf(&c->out, "%s: %s\n", u.text, added ? "marked" : "was marked before");
     return true;

@@ -73,7 +73,8 @@ static bool load_http_config(struct ctl *c, struct ctl_client *cl)
     if (ok && tls_check_client_config(&cl->config, fs_posix(), &c->err))
         return true;
     c->no_blank_line = true;
-    return err_wrap(&c->err, "%s", ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
+    return err_wrap(&c->err, "%s",
+                    ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
 }
 
 static bool read_url(struct ctl *c, struct str text, struct server *out)
@@ -87,7 +88,8 @@ static bool read_url(struct ctl *c, struct str text, struct server *out)
         return false;
     if (u.has_user && c->f.http_config_file.n) {
         c->no_blank_line = true;
-        return err_set(&c->err, ERR_INVALID, "basic authentication and http.config.file are mutually exclusive");
+        return err_set(&c->err, ERR_INVALID,
+                       "basic authentication and http.config.file are mutually exclusive");
     }
     if (u.has_user) {
         struct buf header = { 0 };
@@ -99,7 +101,8 @@ static bool read_url(struct ctl *c, struct str text, struct server *out)
         u.host = STR("localhost:9093");
     u.path = http_path_clean(c->arena, arena_printf(c->arena, "/%.*s", STR_ARG(u.path)));
     u.path.n -= u.path.n == 1;
-    u.raw_path = u.raw_query = u.fragment = u.raw_fragment = STR_EMPTY; /* of an address out of a browser */
+    u.raw_path = u.raw_query = u.fragment = u.raw_fragment =
+        STR_EMPTY; /* of an address out of a browser */
     u.force_query = false;
     out->base = http_url_text(c->arena, &u);
     return true;
@@ -115,7 +118,9 @@ static bool read_urls(struct ctl *c, struct ctl_client *cl)
             return false;
         for (size_t k = 0; k < i; k++)
             if (str_eq(cl->servers[k].base, s->base))
-                return err_set(&c->err, ERR_INVALID, "flag 'alertmanager.url' cannot be repeated for one server: %.*s", STR_ARG(s->base));
+                return err_set(&c->err, ERR_INVALID,
+                               "flag 'alertmanager.url' cannot be repeated for one server: %.*s",
+                               STR_ARG(s->base));
     }
     cl->servers_count = c->f.urls.n;
     cl->at = cl->servers[0];
@@ -126,16 +131,21 @@ static struct ctl_client *make_client(struct ctl *c)
 {
     struct ctl_client *cl = MEM_NEW(struct ctl_client);
     cl->loop = loop_new("ctl");
-    cl->http = http_client_new(cl->loop, &(struct http_client_options){ .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
+    cl->http = http_client_new(
+        cl->loop,
+        &(struct http_client_options){
+            .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
     arena_init(&cl->config_arena, ARENA_NO_LIMIT);
     http_client_config_init(&cl->config);
-    cl->config.proxy.proxy_from_environment = c->f.http_config_file.n == 0; /* as Go's default client; a file says so itself */
+    cl->config.proxy.proxy_from_environment =
+        c->f.http_config_file.n == 0; /* as Go's default client; a file says so itself */
     c->client = cl;
     ctl_client_renew(c);
     return cl;
 }
 
-static struct ctl_request *begin(struct ctl *c, const char *method, struct str url, struct str body, struct str content_type)
+static struct ctl_request *begin(struct ctl *c, const char *method, struct str url, struct str body,
+                                 struct str content_type)
 {
     struct ctl_client *cl = c->client;
     struct pending *p = ARENA_NEW(c->arena, struct pending);
@@ -150,9 +160,16 @@ static struct ctl_request *begin(struct ctl *c, const char *method, struct str u
         headers[n++] = (struct http_header){ cl->headers.v[i].name, cl->headers.v[i].value };
     int64_t left = cl->deadline.ms - clock_mono().ms;
     p->c = c;
-    p->call = (struct http_call){ .method = str_c(method), .url = url, .headers = headers, .headers_count = n, .body = body,
-                                  .config = &cl->config, .timeout_ms = left > 0 ? left : 1,
-                                  .response_bytes_max = ANSWER_BYTES_MAX, .done = call_done, .arg = p };
+    p->call = (struct http_call){ .method = str_c(method),
+                                  .url = url,
+                                  .headers = headers,
+                                  .headers_count = n,
+                                  .body = body,
+                                  .config = &cl->config,
+                                  .timeout_ms = left > 0 ? left : 1,
+                                  .response_bytes_max = ANSWER_BYTES_MAX,
+                                  .done = call_done,
+                                  .arg = p };
     http_client_send(cl->http, &p->call);
     return &p->pub;
 }
@@ -181,7 +198,8 @@ static struct str minor_version(struct str v)
 static bool get_status(struct ctl *c, struct ctl_answer *answer)
 {
     struct err kept = c->err;
-    bool ok = await(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), answer) && answer->status == 200;
+    bool ok = await(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), answer) &&
+              answer->status == 200;
     c->err = kept;
     return ok;
 }
@@ -208,8 +226,11 @@ static bool choose_server(struct ctl *c, struct ctl_answer *answer)
  * is an Alertmanager, of which this command line knows one release. */
 static void check_version(struct ctl *c, struct ctl_answer answer)
 {
-    struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER), prefix = STR("tocsin-");
-    const struct ctl_member members[] = { { "versionInfo.version", .text = &version }, { "versionInfo.revision", .text = &revision }, { 0 } };
+    struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER),
+               prefix = STR("tocsin-");
+    const struct ctl_member members[] = { { "versionInfo.version", .text = &version },
+                                          { "versionInfo.revision", .text = &revision },
+                                          { 0 } };
     ctl_read_json(c->arena, answer.body, members, &(struct err){ 0 });
     bool tocsin = str_starts(revision, prefix);
     if (tocsin) {
@@ -217,8 +238,8 @@ static void check_version(struct ctl *c, struct ctl_answer answer)
         own = STR(TOCSIN_VERSION);
     }
     if (version.p && !str_eq(minor_version(version), minor_version(own)))
-        fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n", c->name, STR_ARG(own),
-                tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
+        fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
+                c->name, STR_ARG(own), tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
 }
 
 bool ctl_connect(struct ctl *c)
@@ -233,14 +254,17 @@ bool ctl_connect(struct ctl *c)
     if (!read_urls(c, cl) || (c->f.http_config_file.n && !load_http_config(c, cl)))
         return false;
     struct ctl_answer status;
-    if ((c->f.version_check || cl->servers_count > 1) && choose_server(c, &status) && c->f.version_check)
+    if ((c->f.version_check || cl->servers_count > 1) && choose_server(c, &status) &&
+        c->f.version_check)
         check_version(c, status);
     return true;
 }
 
-struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path, struct str body)
+struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
+                                  struct str body)
 {
-    struct str url = arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
+    struct str url =
+        arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
     return begin(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
 }
 
@@ -265,20 +289,23 @@ static bool connect_plain(struct ctl *c)
     if (!ctl_split_pairs(c, c->f.headers, &headers))
         return false;
     for (size_t i = 0; i < headers.n; i++)
-        if (!http_header_name_valid(headers.v[i].name) || !http_header_value_valid(headers.v[i].value))
-            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header", STR_ARG(c->f.headers.v[i]));
+        if (!http_header_name_valid(headers.v[i].name) ||
+            !http_header_value_valid(headers.v[i].value))
+            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header",
+                           STR_ARG(c->f.headers.v[i]));
     struct ctl_client *cl = make_client(c);
     cl->headers = labels_copy(&cl->config_arena, headers);
     return c->f.http_config_file.n == 0 || load_http_config(c, cl);
 }
 
-bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path, struct str body, struct str content_type,
-              struct ctl_answer *answer)
+bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
+              struct str body, struct str content_type, struct ctl_answer *answer)
 {
     if (!c->client && !connect_plain(c))
         return false;
     ctl_client_renew(c); /* its time begins anew with each request */
-    struct str url = arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
+    struct str url =
+        arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
     return await(c, begin(c, method, url, body, content_type), answer);
 }
 
@@ -294,14 +321,15 @@ static const char *kind_of(int status, const char *operation)
         { 500, "InternalServerError", "getAlerts postAlerts getSilences getSilence deleteSilence" },
     };
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-        for (struct str rest = str_c(kinds[i].operations), one; kinds[i].status == status && str_split(&rest, ' ', &one);)
+        for (struct str rest = str_c(kinds[i].operations), one;
+             kinds[i].status == status && str_split(&rest, ' ', &one);)
             if (str_eq(one, str_c(operation)))
                 return kinds[i].kind;
     return NULL;
 }
 
-bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path, const char *shown,
-                   const char *operation, struct err *err)
+bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path,
+                   const char *shown, const char *operation, struct err *err)
 {
     if (answer->status == 200)
         return true;
@@ -309,15 +337,16 @@ bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct s
     enum err_code code = answer->status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
     struct str text = str_trim(answer->body);
     if (!kind)
-        return err_set(err, code, "[%s %s] %s (status %d): %.*s", method, shown, operation, answer->status, STR_ARG(text));
+        return err_set(err, code, "[%s %s] %s (status %d): %.*s", method, shown, operation,
+                       answer->status, STR_ARG(text));
     /* The 404 of a silence has no body in the API's description. */
     bool bodyless = answer->status == 404 && str_starts(path, STR("/silence/"));
-    return err_set(err, code, "[%s %s][%d] %s%s%s%.*s", method, shown, answer->status, operation, kind, bodyless ? "" : " ",
-                   bodyless ? 0 : (int)text.n, text.p);
+    return err_set(err, code, "[%s %s][%d] %s%s%s%.*s", method, shown, answer->status, operation,
+                   kind, bodyless ? "" : " ", bodyless ? 0 : (int)text.n, text.p);
 }
 
-bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body, const char *shown,
-                const char *operation, struct str *out)
+bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
+                const char *shown, const char *operation, struct str *out)
 {
     struct ctl_answer answer;
     if (!ctl_connect(c) || !await(c, ctl_api_begin(c, method, path, body), &answer) ||
@@ -329,13 +358,15 @@ bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str b
 
 bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body)
 {
-    return ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body) && ctl_read_json(c->arena, *body, members, &c->err);
+    return ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body) &&
+           ctl_read_json(c->arena, *body, members, &c->err);
 }
 
 void ctl_client_renew(struct ctl *c)
 {
     ASSERT(c->client);
-    c->client->deadline = mono_add(clock_mono(), c->f.timeout_ns > 0 ? c->f.timeout_ns / 1000000 : 30000);
+    c->client->deadline =
+        mono_add(clock_mono(), c->f.timeout_ns > 0 ? c->f.timeout_ns / 1000000 : 30000);
 }
 
 void ctl_client_hurry(struct ctl *c, int64_t ms)

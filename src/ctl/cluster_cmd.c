@@ -21,7 +21,9 @@ static void read_member(struct json_reader *r, void *arg)
     struct members *all = arg;
     ARENA_RESERVE(r->arena, all->v, all->capacity, all->n + 1);
     struct member *m = &all->v[all->n++];
-    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &m->address }, { "name", .text = &m->name }, { 0 } });
+    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &m->address },
+                                              { "name", .text = &m->name },
+                                              { 0 } });
 }
 
 struct place {
@@ -35,8 +37,10 @@ static struct place place_of(const struct member *m)
     struct place at = { .port = 0 };
     struct str host, port;
     const char *why;
-    if (host_port_split(m->address, &host, &port, &why) && num_parse_u64(port, 10, &at.port) && ip_parse(host, &at.ip) && at.ip.n == 4)
-        at.ip = (struct ip){ { [10] = 0xff, 0xff, at.ip.b[0], at.ip.b[1], at.ip.b[2], at.ip.b[3] }, 16 };
+    if (host_port_split(m->address, &host, &port, &why) && num_parse_u64(port, 10, &at.port) &&
+        ip_parse(host, &at.ip) && at.ip.n == 4)
+        at.ip = (struct ip){ { [10] = 0xff, 0xff, at.ip.b[0], at.ip.b[1], at.ip.b[2], at.ip.b[3] },
+                             16 };
     return at;
 }
 
@@ -52,7 +56,9 @@ static void warn_of_replica(struct json_reader *r, void *arg)
     struct ctl *c = arg;
     struct str address = STR_EMPTY, troubles = STR("[]"), trouble;
     struct json_reader list;
-    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &address }, { "troubles", .raw = &troubles }, { 0 } });
+    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &address },
+                                              { "troubles", .raw = &troubles },
+                                              { 0 } });
     json_reader_init(&list, troubles, c->arena);
     for (jr_array(&list); jr_element(&list) && jr_str(&list, &trouble);)
         ctl_warn(c, arena_printf(c->arena, "%.*s %.*s", STR_ARG(address), STR_ARG(trouble)));
@@ -64,8 +70,12 @@ static void warn_of_troubles(struct ctl *c)
 {
     struct err kept = c->err;
     struct str body;
-    if (ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster", &body))
-        ctl_read_json(c->arena, body, (struct ctl_member[]){ { "replicas", .each = warn_of_replica, .arg = c }, { 0 } }, &c->err);
+    if (ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster",
+                   &body))
+        ctl_read_json(
+            c->arena, body,
+            (struct ctl_member[]){ { "replicas", .each = warn_of_replica, .arg = c }, { 0 } },
+            &c->err);
     c->err = kept;
 }
 
@@ -74,7 +84,10 @@ int ctl_cluster_show(struct ctl *c)
     struct str body, cluster = STR("{}"), name = STR_EMPTY, status = STR_EMPTY;
     struct members members = { 0 };
     const struct ctl_member of_cluster[] = {
-        { "name", .text = &name }, { "status", .text = &status }, { "peers", .each = read_member, .arg = &members }, { 0 },
+        { "name", .text = &name },
+        { "status", .text = &status },
+        { "peers", .each = read_member, .arg = &members },
+        { 0 },
     };
     if (!ctl_status(c, (struct ctl_member[]){ { "cluster", .raw = &cluster }, { 0 } }, &body))
         return ctl_fail(c);
@@ -87,14 +100,17 @@ int ctl_cluster_show(struct ctl *c)
     }
     if (!ctl_read_json(c->arena, cluster, of_cluster, &c->err))
         return ctl_fail(c);
-    buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n", STR_ARG(status), STR_ARG(name));
+    buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n", STR_ARG(status),
+               STR_ARG(name));
     if (!str_eq(c->f.output, STR("extended")))
         return 0;
     mem_sort(members.v, members.n, sizeof *members.v, by_address);
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 1);
-    for (size_t i = 0; i < members.n; i++) /* the head has no tab at its end, so it is no row of its own */
-        ctl_table_cell(&t, arena_printf(c->arena, "%s%.*s\t%.*s", i ? "" : "Address\tName\n", STR_ARG(members.v[i].address), STR_ARG(members.v[i].name)));
+    for (size_t i = 0; i < members.n;
+         i++) /* the head has no tab at its end, so it is no row of its own */
+        ctl_table_cell(&t, arena_printf(c->arena, "%s%.*s\t%.*s", i ? "" : "Address\tName\n",
+                                        STR_ARG(members.v[i].address), STR_ARG(members.v[i].name)));
     buf_c(&c->out, members.n ? "\n" : "\nAddress  Name\n");
     ctl_table_write(&t, &c->out);
     return 0;

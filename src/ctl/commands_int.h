@@ -5,10 +5,19 @@
 #include "ctl/ctl.h"
 
 #define F(kind_, field, name_, letter_, fallback_, help_, ...)                                     \
-    { .name = (name_), .letter = (letter_), .kind = FLAG_##kind_, .offset = offsetof(struct ctl, f.field), \
-      .fallback = (fallback_), .help = (help_), __VA_ARGS__ }
+    { .name = (name_),                                                                             \
+      .letter = (letter_),                                                                         \
+      .kind = FLAG_##kind_,                                                                        \
+      .offset = offsetof(struct ctl, f.field),                                                     \
+      .fallback = (fallback_),                                                                     \
+      .help = (help_),                                                                             \
+      __VA_ARGS__ }
 #define ARG(field, name_, repeated_, help_, ...)                                                   \
-    { .name = (name_), .help = (help_), .repeated = (repeated_), .offset = offsetof(struct ctl, f.field), __VA_ARGS__ }
+    { .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .repeated = (repeated_),                                                                     \
+      .offset = offsetof(struct ctl, f.field),                                                     \
+      __VA_ARGS__ }
 
 /* Each of these sets one array of a struct command together with its length. */
 #define FLAGS(table)    .flags = (table), .flags_count = ARRAY_LEN(table)

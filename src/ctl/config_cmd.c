@@ -16,7 +16,8 @@
 
 /* ---- loading ---- */
 
-static struct config *load_text(struct ctl *c, struct str text, struct config_options options, struct notices *notices, struct err *err)
+static struct config *load_text(struct ctl *c, struct str text, struct config_options options,
+                                struct notices *notices, struct err *err)
 {
     struct config *config = NULL;
     options.matcher_mode = c->mode;
@@ -25,10 +26,12 @@ static struct config *load_text(struct ctl *c, struct str text, struct config_op
     return config_load(text, &options, &config, notices, err) ? config : NULL;
 }
 
-struct config *ctl_load_config_file(struct ctl *c, struct config_options options, struct notices *notices, struct err *err)
+struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
+                                    struct notices *notices, struct err *err)
 {
     struct str text;
-    return ctl_read_file(c, options.path, &text, err) ? load_text(c, text, options, notices, err) : NULL;
+    return ctl_read_file(c, options.path, &text, err) ? load_text(c, text, options, notices, err)
+                                                      : NULL;
 }
 
 /* ---- check-config ---- */
@@ -54,12 +57,16 @@ static bool check_one(struct ctl *c, struct str path)
     struct notices notices;
     struct err err = { 0 };
     notices_init(&notices);
-    struct config *config = ctl_load_config_file(c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
+    struct config *config = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
     buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
     bool ok = say_result(c, config != NULL, &err);
     if (config) {
-        buf_printf(&c->out, "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu templates\n",
-                   config->route ? " - route\n" : "", config->inhibit_rules_count, config->receivers_count, config->templates.n);
+        buf_printf(&c->out,
+                   "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
+                   "templates\n",
+                   config->route ? " - route\n" : "", config->inhibit_rules_count,
+                   config->receivers_count, config->templates.n);
         ok = config->templates.n == 0 || say_result(c, check_templates(config, &err), &err);
     }
     config_release(config);
@@ -94,16 +101,24 @@ int ctl_check_config(struct ctl *c)
 int ctl_config_show(struct ctl *c)
 {
     struct str body, original = STR_EMPTY, v[7] = { 0 };
-    const struct ctl_member members[] = { /* from the second on they are lines of the extended form */
-        { "config.original", .text = &original },  { "versionInfo.buildUser", .text = &v[0] }, { "versionInfo.goVersion", .text = &v[1] },
-        { "versionInfo.revision", .text = &v[2] }, { "versionInfo.version", .text = &v[3] },   { "versionInfo.branch", .text = &v[4] },
-        { "versionInfo.buildDate", .text = &v[5] }, { "uptime", .text = &v[6] },               { 0 },
+    const struct ctl_member members[] = {
+        /* from the second on they are lines of the extended form */
+        { "config.original", .text = &original },
+        { "versionInfo.buildUser", .text = &v[0] },
+        { "versionInfo.goVersion", .text = &v[1] },
+        { "versionInfo.revision", .text = &v[2] },
+        { "versionInfo.version", .text = &v[3] },
+        { "versionInfo.branch", .text = &v[4] },
+        { "versionInfo.buildDate", .text = &v[5] },
+        { "uptime", .text = &v[6] },
+        { 0 },
     };
     if (!ctl_status(c, members, &body))
         return ctl_fail(c);
     buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
     buf_byte(&c->out, '\n');
-    for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended")); m++) {
+    for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended"));
+         m++) {
         const char *dot = strchr(m->path, '.');
         buf_printf(&c->out, "%s %.*s\n", dot ? dot + 1 : m->path, STR_ARG(*m->text));
     }
@@ -115,9 +130,11 @@ int ctl_config_show(struct ctl *c)
 struct config *ctl_load_running_config(struct ctl *c)
 {
     struct str original = STR_EMPTY, body;
-    if (!ctl_status(c, (struct ctl_member[]){ { "config.original", .text = &original }, { 0 } }, &body))
+    if (!ctl_status(c, (struct ctl_member[]){ { "config.original", .text = &original }, { 0 } },
+                    &body))
         return NULL;
-    return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() }, NULL, &c->err);
+    return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
+                     NULL, &c->err);
 }
 
 /* The configuration of --config.file, else of the server. */
@@ -125,13 +142,16 @@ static struct config *load_any(struct ctl *c)
 {
     c->no_blank_line = true;
     if (c->f.config_file.n == 0 && c->f.urls.n == 0) {
-        err_set(&c->err, ERR_INVALID, "You have to specify one of --config.file or --alertmanager.url flags.");
+        err_set(&c->err, ERR_INVALID,
+                "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
     }
     if (c->f.config_file.n) {
         if (c->f.urls.n)
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
-        return ctl_load_config_file(c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL, &c->err);
+        return ctl_load_config_file(
+            c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL,
+            &c->err);
     }
     c->no_blank_line = false;
     return ctl_load_running_config(c);

@@ -6,8 +6,11 @@
 #include "ctl/ctl.h"
 
 /* NULL with err. `options` says where, by which file system, and for which half. Notices may be NULL. */
-struct config *ctl_load_config_file(struct ctl *c, struct config_options options, struct notices *notices, struct err *err);
+struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
+                                    struct notices *notices, struct err *err);
 struct config *ctl_load_running_config(struct ctl *c); /* NULL: c->err */
-struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config); /* NULL: c->err, as it is if there is no configuration */
+struct route_tree *ctl_routes_of(
+    struct ctl *c,
+    const struct config *config); /* NULL: c->err, as it is if there is no configuration */
 
 #endif

@@ -34,8 +34,10 @@ static bool holds_texts(const struct yaml_node *root, struct err *err)
     if (root->kind != YAML_MAPPING)
         return err_set(err, ERR_INVALID, "expected names of flags with their values");
     for (size_t i = 0; i < root->n; i++)
-        if (root->pairs[i].value->kind == YAML_SEQUENCE || root->pairs[i].value->kind == YAML_MAPPING)
-            return err_set(err, ERR_INVALID, "%.*s: expected a single value", STR_ARG(root->pairs[i].key->text));
+        if (root->pairs[i].value->kind == YAML_SEQUENCE ||
+            root->pairs[i].value->kind == YAML_MAPPING)
+            return err_set(err, ERR_INVALID, "%.*s: expected a single value",
+                           STR_ARG(root->pairs[i].key->text));
     return true;
 }
 
@@ -45,7 +47,8 @@ static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
         return true;
     struct str text;
     struct yaml_doc *doc = &d->docs[d->count++];
-    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) && holds_texts(doc->root, &c->err);
+    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) &&
+              holds_texts(doc->root, &c->err);
     return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
@@ -186,10 +189,12 @@ static void say_notice(struct str input, const struct matcher_notice *n)
         return;
     struct buf line = { 0 };
     buf_c(&line, "level=WARN msg=");
-    go_quote(&line, n->disagreement
-                        ? STR("The classic and the UTF-8 matcher syntax read this input differently; using the classic meaning")
-                        : STR("Only the classic matcher syntax accepts this input, so it would be rejected with "
-                              "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each backslash twice."));
+    go_quote(&line, n->disagreement ? STR("The classic and the UTF-8 matcher syntax read this "
+                                          "input differently; using the classic meaning")
+                                    : STR("Only the classic matcher syntax accepts this input, so "
+                                          "it would be rejected with "
+                                          "--enable-feature=utf8-strict-mode. Put each value in "
+                                          "double quotes and write each backslash twice."));
     buf_c(&line, " input=");
     go_quote(&line, input);
     if (n->suggestion.n) {
@@ -238,7 +243,8 @@ bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out)
     struct label *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
     for (size_t i = 0; i < texts.n; i++) {
         struct str text = texts.v[i];
-        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':'), at = equals < colon ? equals : colon;
+        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':'),
+               at = equals < colon ? equals : colon;
         if (at == STR_NPOS)
             return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
         v[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
@@ -271,7 +277,8 @@ bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *
 {
     struct buf text = { 0 };
     bool is_input = str_eq(path, STR("-")) || str_eq(path, STR("/dev/stdin"));
-    bool ok = is_input ? read_standard_input(&text, err) : fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, &text, err);
+    bool ok = is_input ? read_standard_input(&text, err)
+                       : fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, &text, err);
     *out = arena_str_take(c->arena, &text);
     return ok;
 }
@@ -286,7 +293,8 @@ static bool read_promql_feature(struct ctl *c, struct str name)
     if (feature || str_eq(name, STR("promql-duration-expr")))
         return true;
     if (c->program == &promtool_program)
-        buf_printf(&c->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s", STR_ARG(name));
+        buf_printf(&c->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",
+                   STR_ARG(name));
     return c->program == &promtool_program;
 }
 
@@ -300,35 +308,49 @@ static bool read_features(struct ctl *c)
                 classic = true;
             else if (str_eq(name, STR("utf8-strict-mode")))
                 utf8 = true;
-            else if (!str_eq(name, STR("alert-names-in-metrics")) && !str_eq(name, STR("receiver-name-in-metrics")) &&
-                     !str_eq(name, STR("group-key-in-metrics")) && !str_eq(name, STR("auto-gomemlimit")) &&
+            else if (!str_eq(name, STR("alert-names-in-metrics")) &&
+                     !str_eq(name, STR("receiver-name-in-metrics")) &&
+                     !str_eq(name, STR("group-key-in-metrics")) &&
+                     !str_eq(name, STR("auto-gomemlimit")) &&
                      !str_eq(name, STR("event-recorder")) && !read_promql_feature(c, name))
-                return err_set(&c->err, ERR_INVALID, "error parsing the feature flag list: unknown option '%.*s' for --enable-feature", STR_ARG(name));
+                return err_set(&c->err, ERR_INVALID,
+                               "error parsing the feature flag list: unknown option '%.*s' for "
+                               "--enable-feature",
+                               STR_ARG(name));
         }
     }
     if (classic && utf8)
-        return err_set(&c->err, ERR_INVALID, "error parsing the feature flag list: cannot have both classic and UTF-8 modes enabled");
+        return err_set(&c->err, ERR_INVALID,
+                       "error parsing the feature flag list: cannot have both classic and UTF-8 "
+                       "modes enabled");
     c->mode = classic ? MATCHER_CLASSIC : utf8 ? MATCHER_UTF8 : c->mode;
     return true;
 }
 
 static void version_block(struct ctl *c)
 {
-    buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION, c->commit);
-    buf_printf(&c->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n", "build user:", "build date:", "go version:",
-               "none", "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
+    buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION,
+               c->commit);
+    buf_printf(&c->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n",
+               "build user:", "build date:", "go version:", "none",
+               "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
 }
 
 static const char promtool_description[] =
     "Check, test and query Prometheus configurations, rules and data.\n\n"
-    "This is tocsinctl running under the name promtool. It offers only promtool's commands, and it works with both "
+    "This is tocsinctl running under the name promtool. It offers only promtool's commands, and it "
+    "works with both "
     "tocsin and Prometheus.";
 static const char tocsinctl_description[] =
     "Command-line client for tocsin.\n\n"
-    "tocsinctl manages the alerts and silences of a running cluster, explains how alerts are routed, validates and tests "
-    "configurations and rules, runs PromQL queries, and inspects TSDB directories and buckets. It also works with "
-    "Alertmanager and Prometheus. Through a link named amtool or promtool it replaces that program in scripts.\n\n"
-    "A YAML file can supply defaults for flags, one line per flag, such as \"alertmanager.url: http://localhost:9093\" or "
+    "tocsinctl manages the alerts and silences of a running cluster, explains how alerts are "
+    "routed, validates and tests "
+    "configurations and rules, runs PromQL queries, and inspects TSDB directories and buckets. It "
+    "also works with "
+    "Alertmanager and Prometheus. Through a link named amtool or promtool it replaces that program "
+    "in scripts.\n\n"
+    "A YAML file can supply defaults for flags, one line per flag, such as \"alertmanager.url: "
+    "http://localhost:9093\" or "
     "\"require-comment: false\". The command line takes precedence, then these files in order:\n\n"
     "  ~/.config/amtool/config.yml\n"
     "  /etc/amtool/config.yml\n"
@@ -353,7 +375,9 @@ static bool answer_shell(struct ctl *c, int argc, char **argv)
 
 static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
 {
-    struct command_line line = { .arena = c->arena, .values = c, .source = default_for, .source_arg = d };
+    struct command_line line = {
+        .arena = c->arena, .values = c, .source = default_for, .source_arg = d
+    };
     c->line = &line;
     if (answer_shell(c, argc, argv))
         return 0;
@@ -368,7 +392,8 @@ static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
         return 0;
     }
     const struct command *leaf = command_line_leaf(&line);
-    const char *description = c->program == &promtool_program ? promtool_description : tocsinctl_description;
+    const char *description =
+        c->program == &promtool_program ? promtool_description : tocsinctl_description;
     if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run)
         return read_features(c) ? leaf->run(c) : 1;
     command_line_help(&line, c->name, description, &c->out);
@@ -379,7 +404,8 @@ static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
 static const struct command *both_programs(struct arena *a)
 {
     size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
-    struct command *all = arena_alloc_array(a, own + more, sizeof *all), *program = ARENA_NEW(a, struct command);
+    struct command *all = arena_alloc_array(a, own + more, sizeof *all),
+                   *program = ARENA_NEW(a, struct command);
     memcpy(all, amtool_program.commands, own * sizeof *all);
     memcpy(all + own, promtool_program.commands, more * sizeof *all);
     *program = amtool_program;
@@ -392,7 +418,10 @@ const char *ctl_name(const char *path)
 {
     const char *slash = strrchr(path, '/');
     const char *name = slash ? slash + 1 : path;
-    return strcmp(name, "amtool") == 0 || strcmp(name, "promtool") == 0 || strcmp(name, "tocsinctl") == 0 ? name : NULL;
+    return strcmp(name, "amtool") == 0 || strcmp(name, "promtool") == 0 ||
+                   strcmp(name, "tocsinctl") == 0
+               ? name
+               : NULL;
 }
 
 /* promtool's commands print their errors themselves, bare; what is wrong with the command line is its parser's to say. */
@@ -420,7 +449,8 @@ int ctl_main(int argc, char **argv, const char *commit)
     int code = run_verb(&c, &defaults, argc, argv);
     ctl_client_free(&c);
     ctl_progress_erase(&c);
-    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE && code == 0) { /* a backup of silences on a full disk */
+    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE &&
+        code == 0) { /* a backup of silences on a full disk */
         err_errno(&c.err, errno, "write /dev/stdout");
         code = 1;
     }

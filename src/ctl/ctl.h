@@ -14,10 +14,10 @@
 #include "base/utf8.h"
 #include "ctl/flag.h"
 #include "http/message.h"
-#include "json/reader.h"
-#include "json/writer.h"
 #include "model/gotime.h"
 #include "model/matcher.h"
+#include "json/reader.h"
+#include "json/writer.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -86,10 +86,10 @@ struct ctl {
     struct arena *arena;
     struct command_line *line;
     struct ctl_flags f;
-    struct buf out;       /* stdout */
+    struct buf out; /* stdout */
     struct err err;
-    bool no_blank_line;   /* after the error on stderr */
-    bool misused;         /* the error is the command line's */
+    bool no_blank_line; /* after the error on stderr */
+    bool misused;       /* the error is the command line's */
     struct ctl_client *client;
     enum matcher_mode mode;
     unsigned promql_features; /* enum promql_features, of --enable-feature */
@@ -99,13 +99,14 @@ struct ctl {
     } progress;
 };
 
-const char *ctl_name(const char *path); /* its last part, if that is one of the three names; else NULL */
+const char *ctl_name(
+    const char *path); /* its last part, if that is one of the three names; else NULL */
 int ctl_main(int argc, char **argv, const char *commit); /* commit: of this build, for --version */
 
 /* Always 1, so that `return ctl_fail(c)` reads well; the text is in c->err. */
 int ctl_fail(struct ctl *c);
 int ctl_refuse(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3); /* sets it, too */
-int ctl_fail_in(struct ctl *c, const char *what);                       /* puts that before it */
+int ctl_fail_in(struct ctl *c, const char *what);                      /* puts that before it */
 
 /* ---- the screen (terminal.c) ---- */
 
@@ -140,7 +141,8 @@ void ctl_table_take(struct ctl_table *t, struct buf *b);
 void ctl_table_write(const struct ctl_table *t, struct buf *out);
 /* Appends the table in the layout of promtool. The first `padded` columns are `gap` bytes wider
  * than their widest cell and at least `least` bytes wide. The others are not padded. */
-void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded, struct buf *out);
+void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded,
+                           struct buf *out);
 /* Returns a copy of s in the arena, with a space in place of each control character. */
 struct str ctl_one_line(struct arena *a, struct str s);
 /* Reduces each cell to one line, then shortens columns from the right until a line has at most
@@ -163,20 +165,21 @@ struct ctl_request { /* in the arena */
     struct ctl_answer answer; /* if ok */
     struct err err;           /* else */
 };
-struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path, struct str body);
+struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
+                                  struct str body);
 void ctl_api_wait(struct ctl *c);
 /* A status other than 200 as the error of ctl_api_ok(). */
-MUST_CHECK bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path, const char *shown,
-                              const char *operation, struct err *err);
+MUST_CHECK bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path,
+                              const char *shown, const char *operation, struct err *err);
 /* One request, and a status other than 200 is the error `[GET /alerts][400] getAlertsBadRequest "text"`. `shown` is the path
  * pattern, `operation` the generated client's name. */
-MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body, const char *shown,
-                           const char *operation, struct str *answer);
+MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
+                           const char *shown, const char *operation, struct str *answer);
 /* GET /status, of which these members are read. */
 MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body);
 /* One request to any path of any server, for promtool's verbs. False: no answer came, err has Go's words. */
-MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path, struct str body, struct str content_type,
-                         struct ctl_answer *answer);
+MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
+                         struct str body, struct str content_type, struct ctl_answer *answer);
 /* What it takes `server` for: with http:// before it, if it names no scheme; without a slash at the end. */
 struct str ctl_server_url(struct ctl *c, struct str server);
 /* Connects (--alertmanager.url, --http.config.file) and checks the version, if that has not been done. */
@@ -193,7 +196,8 @@ void ctl_client_free(struct ctl *c);
 
 /* A GET of a list from every --alertmanager.url (replicas.c), as one list: each item once, by its member `key`. What a replica lacks
  * or says of another state is named on stderr, and who does not answer. With one URL it is ctl_api_ok(). */
-MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, const char *key, struct str *body);
+MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown,
+                                 const char *operation, const char *key, struct str *body);
 
 /* ---- JSON objects (members.c) ---- */
 
@@ -202,18 +206,21 @@ struct ctl_member {
     const char *path; /* "comment", "status.state" */
     struct str *text, *raw;
     bool *flag;
-    struct go_time *time;  /* keeps the zone that it was written in: the API of older servers shows the sender's */
-    struct labels *labels; /* in their order, empty ones too */
+    struct go_time *
+        time; /* keeps the zone that it was written in: the API of older servers shows the sender's */
+    struct labels *labels;                          /* in their order, empty ones too */
     void (*each)(struct json_reader *r, void *arg); /* reads an element of an array */
     void *arg;
 };
 /* Other members are skipped. False: the reader has failed. */
 bool ctl_read_object(struct json_reader *r, const struct ctl_member *members);
 /* Of a text that is one object. */
-bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members, struct err *err);
+bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members,
+                   struct err *err);
 
 /* ---- shared by verbs ---- */
-void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t); /* three decimals, its own zone */
+void ctl_write_time(struct json_writer *w, struct str key,
+                    const struct go_time *t); /* three decimals, its own zone */
 #define CTL_DATE_FORMAT "2006-01-02 15:04:05 MST"
 /* --date.format applied to a time; "relative", and the default on a terminal, gives "2h5m ago" or "in 3d". */
 void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at);
@@ -223,11 +230,13 @@ struct str_list ctl_matcher_texts(struct ctl *c);
 MUST_CHECK bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out);
 /* RFC 3339 with Go's error text. */
 MUST_CHECK bool ctl_parse_time(struct str s, struct go_time *t, struct err *err);
-MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err); /* in the arena; "-" and /dev/stdin are stdin */
+MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out,
+                              struct err *err); /* in the arena; "-" and /dev/stdin are stdin */
 /* Flags of the form "key=value" or "key:value", in their order. */
 MUST_CHECK bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out);
 /* k=v pairs as matchers of kind =. */
-MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, struct labels *out);
+MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error,
+                                struct labels *out);
 
 int ctl_alert_query(struct ctl *c);
 int ctl_alert_add(struct ctl *c);

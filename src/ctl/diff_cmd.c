@@ -6,8 +6,8 @@
 
 #include "dispatch/route.h"
 #include "io/fs_posix.h"
-#include "json/writer.h"
 #include "model/duration.h"
+#include "json/writer.h"
 
 #define EXIT_SAME    0
 #define EXIT_DIFFERS 1
@@ -78,14 +78,16 @@ static struct str_list side_receivers(struct ctl *c, const struct side *s)
     return (struct str_list){ v, s->count };
 }
 
-static bool compare(struct ctl *c, struct side sides[2], const struct shown_alert *a, struct difference *d)
+static bool compare(struct ctl *c, struct side sides[2], const struct shown_alert *a,
+                    struct difference *d)
 {
     struct label *copy = arena_alloc_array(c->arena, a->labels.n, sizeof *copy);
     if (a->labels.n)
         memcpy(copy, a->labels.v, a->labels.n * sizeof *copy);
     struct labels ls = labels_normalize(copy, a->labels.n);
     for (int i = 0; i < 2; i++)
-        sides[i].count = route_tree_match(sides[i].tree, ls, sides[i].matched, route_tree_count(sides[i].tree));
+        sides[i].count =
+            route_tree_match(sides[i].tree, ls, sides[i].matched, route_tree_count(sides[i].tree));
     struct str now = side_text(c, &sides[0], false), then = side_text(c, &sides[1], false);
     if (str_eq(now, then)) {
         now = side_text(c, &sides[0], true);
@@ -93,7 +95,9 @@ static bool compare(struct ctl *c, struct side sides[2], const struct shown_aler
         if (str_eq(now, then))
             return false;
     }
-    *d = (struct difference){ .alert = a->raw, .text = alerts_map_text(c->arena, a->labels), .shown = { now, then } };
+    *d = (struct difference){ .alert = a->raw,
+                              .text = alerts_map_text(c->arena, a->labels),
+                              .shown = { now, then } };
     d->receivers[0] = side_receivers(c, &sides[0]);
     d->receivers[1] = side_receivers(c, &sides[1]);
     return true;
@@ -145,8 +149,9 @@ static bool diff(struct ctl *c, struct side sides[2], size_t *different)
     struct str body;
     struct shown_alert *v;
     size_t n;
-    if (!ctl_api_ok(c, "GET", STR("/alerts?active=true&inhibited=true&silenced=true&unprocessed=true"), STR_EMPTY,
-                    "/alerts", "getAlerts", &body) ||
+    if (!ctl_api_ok(c, "GET",
+                    STR("/alerts?active=true&inhibited=true&silenced=true&unprocessed=true"),
+                    STR_EMPTY, "/alerts", "getAlerts", &body) ||
         !alerts_read(c, body, &v, &n))
         return false;
     struct difference *d = arena_alloc_array(c->arena, n, sizeof *d);
@@ -164,8 +169,12 @@ int ctl_config_diff(struct ctl *c)
 {
     struct side sides[2] = { { .count = 0 }, { .count = 0 } };
     size_t different = 0;
-    bool ok = open_side(c, &sides[1], ctl_load_config_file(c, (struct config_options){ .path = c->f.import_file, .fs = fs_posix() }, NULL, &c->err)) &&
-              open_side(c, &sides[0], ctl_load_running_config(c)) && diff(c, sides, &different);
+    bool ok =
+        open_side(c, &sides[1],
+                  ctl_load_config_file(
+                      c, (struct config_options){ .path = c->f.import_file, .fs = fs_posix() },
+                      NULL, &c->err)) &&
+        open_side(c, &sides[0], ctl_load_running_config(c)) && diff(c, sides, &different);
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         route_tree_release(sides[i].tree);
         config_release(sides[i].config);

@@ -10,8 +10,8 @@
 #include "model/sizes.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <math.h>
+#include <stdio.h>
 #include <sys/stat.h>
 
 #define ARGS_FILE_MAX  (1024 * 1024)
@@ -27,7 +27,8 @@ struct parse {
     struct command_line *cl;
     struct tokens tokens;
     size_t args_seen; /* of the leaf */
-    bool asks_help;   /* the word `help` was the command: further words name commands, all else is skipped */
+    bool
+        asks_help; /* the word `help` was the command: further words name commands, all else is skipped */
     struct err *err;
 };
 
@@ -53,7 +54,8 @@ static bool parse_decimal(struct str value, double *v)
     if (value.n > sizeof digits || !str_contains(value, STR("_")))
         return num_parse_f64(value, v, NULL);
     for (size_t i = 0; i < value.n; i++) {
-        bool between = i > 0 && i + 1 < value.n && ascii_is_digit(value.p[i - 1]) && ascii_is_digit(value.p[i + 1]);
+        bool between = i > 0 && i + 1 < value.n && ascii_is_digit(value.p[i - 1]) &&
+                       ascii_is_digit(value.p[i + 1]);
         if (value.p[i] != '_')
             digits[n++] = value.p[i];
         else if (!between)
@@ -70,7 +72,8 @@ static bool choose(const struct flag *f, struct str value, struct str *chosen, s
             return true;
     if (f->choice)
         return err_set(err, ERR_INVALID, "unrecognized %s %.*s", f->choice, STR_ARG(value));
-    return err_set(err, ERR_INVALID, "enum value must be one of %s, got '%.*s'", f->choices, STR_ARG(value));
+    return err_set(err, ERR_INVALID, "enum value must be one of %s, got '%.*s'", f->choices,
+                   STR_ARG(value));
 }
 
 static bool check_file(struct command_line *cl, struct str path, struct err *err)
@@ -78,15 +81,18 @@ static bool check_file(struct command_line *cl, struct str path, struct err *err
     struct stat st;
     if (stat(arena_cstr(cl->arena, path), &st) != 0)
         return err_set(err, ERR_NOT_FOUND, "path '%.*s' does not exist", STR_ARG(path));
-    return !S_ISDIR(st.st_mode) || err_set(err, ERR_INVALID, "'%.*s' is a directory", STR_ARG(path));
+    return !S_ISDIR(st.st_mode) ||
+           err_set(err, ERR_INVALID, "'%.*s' is a directory", STR_ARG(path));
 }
 
 static bool bad_syntax(const char *of, struct str value, struct err *err)
 {
-    return err_set(err, ERR_INVALID, "strconv.Parse%s: parsing \"%.*s\": invalid syntax", of, STR_ARG(value));
+    return err_set(err, ERR_INVALID, "strconv.Parse%s: parsing \"%.*s\": invalid syntax", of,
+                   STR_ARG(value));
 }
 
-static bool set_value(struct command_line *cl, const struct flag *f, struct str value, struct err *err)
+static bool set_value(struct command_line *cl, const struct flag *f, struct str value,
+                      struct err *err)
 {
     void *field = (char *)cl->values + f->offset;
     double decimal;
@@ -105,7 +111,9 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
     case FLAG_I64: /* as a decimal: upstream's own default of a limit is 5e7 */
         if (!parse_decimal(value, &decimal) || isnan(decimal))
             return bad_syntax("Float", value, err);
-        *(int64_t *)field = decimal >= 9.2e18 ? INT64_MAX : decimal <= -9.2e18 ? INT64_MIN : (int64_t)decimal;
+        *(int64_t *)field = decimal >= 9.2e18    ? INT64_MAX
+                            : decimal <= -9.2e18 ? INT64_MIN
+                                                 : (int64_t)decimal;
         return true;
     case FLAG_F64:
         return parse_decimal(value, field) || bad_syntax("Float", value, err);
@@ -121,12 +129,14 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
     return false;
 }
 
-const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name, char letter)
+const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
+                                char letter)
 {
     while (depth-- > 0) {
         for (size_t i = 0; i < path[depth]->flags_count; i++) {
             const struct flag *f = &path[depth]->flags[i];
-            if (f->kind != FLAG_HEADING && (letter ? f->letter == letter : str_eq(str_c(f->name), name)))
+            if (f->kind != FLAG_HEADING &&
+                (letter ? f->letter == letter : str_eq(str_c(f->name), name)))
                 return f;
         }
     }
@@ -214,12 +224,14 @@ static bool parse_long(struct parse *p, struct str token)
     if (negated)
         f = find_flag_entering(p, str_from(name, 3), 0);
     if (!f || (negated && f->kind != FLAG_BOOL))
-        return built_in(p, name) || err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
+        return built_in(p, name) ||
+               err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
     if (!note_given(p, f))
         return false;
     if (f->kind == FLAG_BOOL) {
         /* It takes no value: what stands behind a = is a word of its own. */
-        return set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err) && (eq == STR_NPOS || parse_word(p, value));
+        return set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err) &&
+               (eq == STR_NPOS || parse_word(p, value));
     }
     return (eq != STR_NPOS || next_value(p, token, &value)) && set_value(p->cl, f, value, p->err);
 }
@@ -244,7 +256,8 @@ static bool parse_letters(struct parse *p, struct str token)
             continue;
         }
         struct str value = str_from(token, i + 1);
-        return (value.n || next_value(p, str_of((char[]){ '-', letter }, 2), &value)) && set_value(p->cl, f, value, p->err);
+        return (value.n || next_value(p, str_of((char[]){ '-', letter }, 2), &value)) &&
+               set_value(p->cl, f, value, p->err);
     }
     return true;
 }
@@ -335,7 +348,8 @@ static bool expand(struct expansion *e, char *word, struct err *err)
         return true;
     }
     if (++e->files > ARGS_FILES_MAX)
-        return err_set(err, ERR_LIMIT, "more than %d arguments files: does \"%s\" name itself?", ARGS_FILES_MAX, word + 1);
+        return err_set(err, ERR_LIMIT, "more than %d arguments files: does \"%s\" name itself?",
+                       ARGS_FILES_MAX, word + 1);
     bool ok = read_args_file(e->arena, word + 1, &text, err);
     while (ok && str_split(&text, '\n', &line)) {
         line.n -= str_ends(line, STR("\r"));
@@ -367,14 +381,17 @@ static bool fill_defaults(struct parse *p, bool lenient)
             if (f->kind == FLAG_HEADING || command_line_given(cl, str_c(f->name)))
                 continue;
             struct str value;
-            if (cl->source && (d == 0 || d == cl->depth - 1) && cl->source(cl->source_arg, str_c(f->name), &value)) {
+            if (cl->source && (d == 0 || d == cl->depth - 1) &&
+                cl->source(cl->source_arg, str_c(f->name), &value)) {
                 if (!set_value(cl, f, value, p->err))
                     return false;
                 continue;
             }
             if (f->required && !lenient)
-                return err_set(p->err, ERR_INVALID, "required flag(s) '--%s' not provided", f->name);
-            if (f->fallback && f->kind != FLAG_EXISTING_FILE && !set_value(cl, f, str_c(f->fallback), p->err))
+                return err_set(p->err, ERR_INVALID, "required flag(s) '--%s' not provided",
+                               f->name);
+            if (f->fallback && f->kind != FLAG_EXISTING_FILE &&
+                !set_value(cl, f, str_c(f->fallback), p->err))
                 return false;
         }
     }
@@ -393,8 +410,8 @@ static bool check_args(const struct parse *p)
     return err_set(p->err, ERR_INVALID, "required argument '%s' not provided", next->name);
 }
 
-bool command_line_parse(struct command_line *cl, const struct command *program, int argc, char **argv,
-                        struct err *err)
+bool command_line_parse(struct command_line *cl, const struct command *program, int argc,
+                        char **argv, struct err *err)
 {
     struct parse p = { .cl = cl, .err = err };
     cl->depth = 0;

@@ -35,15 +35,16 @@ struct flag {
     char letter; /* 0: none */
     enum flag_kind kind;
     size_t offset;
-    const char *fallback;    /* text of the default; NULL: zero value */
+    const char *fallback; /* text of the default; NULL: zero value */
     const char *help;
     const char *placeholder; /* for help; NULL: the name in capitals */
     const char *choices;     /* "a,b,c" of FLAG_ENUM */
-    const char *choice;      /* what such a one is called when it is refused, "log level"; NULL: "enum value" */
-    bool any_case;           /* of FLAG_ENUM: taken in any letter case, kept in that of `choices` */
+    const char
+        *choice; /* what such a one is called when it is refused, "log level"; NULL: "enum value" */
+    bool any_case; /* of FLAG_ENUM: taken in any letter case, kept in that of `choices` */
     bool required, hidden;
-    bool secret;             /* its text may hold passwords: nobody is shown it */
-    bool inactive;           /* accepted and checked, has no effect here: one warning when given */
+    bool secret;   /* its text may hold passwords: nobody is shown it */
+    bool inactive; /* accepted and checked, has no effect here: one warning when given */
 };
 
 /* A table entry that starts a topic in the help. The topic extends to the next heading. Inactive flags
@@ -69,7 +70,7 @@ struct command {
     size_t args_count;
     const struct command *commands; /* subcommands */
     size_t commands_count;
-    bool is_default; /* of its parent */
+    bool is_default;           /* of its parent */
     int (*run)(struct ctl *c); /* leaf: exit code */
 };
 
@@ -80,14 +81,15 @@ typedef bool flag_source(void *arg, struct str name, struct str *value);
 struct command_line {
     struct arena *arena;
     void *values;
-    flag_source *source; /* may be NULL; asked for flags of the program and of the last command that were not given */
+    flag_source *
+        source; /* may be NULL; asked for flags of the program and of the last command that were not given */
     void *source_arg;
     /* result */
     const struct command *path[COMMAND_DEPTH_MAX];
-    size_t depth; /* path[0] is the program itself */
-    size_t named_depth;     /* how much of it was named; the rest are defaults */
-    bool nothing_named;     /* no command, though there are some: help is due */
-    struct str_list given;  /* names of the flags that were given */
+    size_t depth;          /* path[0] is the program itself */
+    size_t named_depth;    /* how much of it was named; the rest are defaults */
+    bool nothing_named;    /* no command, though there are some: help is due */
+    struct str_list given; /* names of the flags that were given */
     bool help, help_long, help_man, version;
 };
 
@@ -95,20 +97,23 @@ struct command_line {
 MUST_CHECK bool command_line_expand(struct arena *a, int *argc, char ***argv, struct err *err);
 /* Reads argv[1..]. The program itself is a command without a name; --help and --version are built in. On success the
  * defaults are in *values too. When help or version was asked for, required flags are not missed. */
-MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command *program, int argc, char **argv,
-                                   struct err *err);
+MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command *program, int argc,
+                                   char **argv, struct err *err);
 bool command_line_given(const struct command_line *cl, struct str name);
-const struct command *command_line_leaf(const struct command_line *cl); /* NULL: a group without a default was named */
+const struct command *command_line_leaf(
+    const struct command_line *cl); /* NULL: a group without a default was named */
 
 /* In the tables; NULL: none. */
 const struct command *command_child(const struct command *c, struct str name);
 const struct command *command_default(const struct command *c);
-const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name, char letter); /* innermost; by letter, if not 0 */
+const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
+                                char letter); /* innermost; by letter, if not 0 */
 
 /* Appends the help that the parsed command line requests: the page of the named command, all commands
  * for --help-long, or a man page for --help-man. name is the program's name. description has the form
  * of a command's help; its paragraphs are wrapped and its indented lines are kept as they are. */
-void command_line_help(const struct command_line *cl, const char *name, const char *description, struct buf *out);
+void command_line_help(const struct command_line *cl, const char *name, const char *description,
+                       struct buf *out);
 /* Returns the first line of a help text, as a slice of it. */
 struct str help_summary(const char *help);
 /* Appends the candidates for the last word of argv, one per line. argv excludes the program's name. */

@@ -59,7 +59,8 @@ bool ctl_read_object(struct json_reader *r, const struct ctl_member *members)
     return !r->failed;
 }
 
-bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members, struct err *err)
+bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members,
+                   struct err *err)
 {
     struct json_reader r;
     json_reader_init(&r, text, a);

@@ -5,16 +5,16 @@
 #include "base/num.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
-#include "json/writer.h"
 #include "model/duration.h"
 #include "promql/promql.h"
 #include "promql/testscript.h"
 #include "tsdb/tsdb.h"
 #include "yaml/bind.h"
+#include "json/writer.h"
 
 #include <math.h>
 
-#define FEATURES (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
+#define FEATURES   (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
 #define TIMEOUT_NS INT64_C(120000000000) /* of a request, as promtool's */
 
 /* ---- test promql ---- */
@@ -37,8 +37,8 @@ int ctl_test_promql(struct ctl *c)
                 buf_printf(&c->out, "%.*s: %.*s\n", STR_ARG(path), STR_ARG(line));
         if (!ran)
             buf_printf(&c->out, "%.*s: %s\n", STR_ARG(path), err.text);
-        buf_printf(&c->out, "%.*s: %zu passed, %zu failed%s\n", STR_ARG(path), counts.passed, counts.failed,
-                   ran ? "" : ", not read to its end");
+        buf_printf(&c->out, "%.*s: %zu passed, %zu failed%s\n", STR_ARG(path), counts.passed,
+                   counts.failed, ran ? "" : ", not read to its end");
         all &= ran && counts.failed == 0;
         buf_deinit(&report);
     }
@@ -65,7 +65,8 @@ bool promtool_parse_time(struct str s, wall_ms *ms, struct err *err)
 
 bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *t)
 {
-    return s.n == 0 || promtool_parse_time(s, t, &c->err) || err_wrap(&c->err, "error parsing %s time", what);
+    return s.n == 0 || promtool_parse_time(s, t, &c->err) ||
+           err_wrap(&c->err, "error parsing %s time", what);
 }
 
 /* <server> <expr>, or <expr> alone with a data directory. */
@@ -75,7 +76,8 @@ static bool read_arguments(struct ctl *c, const char *second, struct promtool_ra
     size_t want = c->f.tsdb_path.n ? 1 : 2;
     c->misused = args->n != want;
     if (args->n < want)
-        return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided", args->n + 1 == want ? second : "server");
+        return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided",
+                       args->n + 1 == want ? second : "server");
     if (args->n > want)
         return err_set(&c->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args->v[want]));
     q->server = want == 2 ? args->v[0] : STR_EMPTY;
@@ -115,7 +117,9 @@ static void json_points(struct buf *out, const struct promql_series *s, bool his
     size_t n = histogram ? s->hn : s->n;
     if (n == 0)
         return;
-    buf_c(out, histogram ? (vector ? ",\"histogram\":" : ",\"histograms\":[") : vector ? ",\"value\":" : ",\"values\":[");
+    buf_c(out, histogram ? (vector ? ",\"histogram\":" : ",\"histograms\":[")
+               : vector  ? ",\"value\":"
+                         : ",\"values\":[");
     for (size_t k = 0; k < n; k++) {
         if (k)
             buf_byte(out, ',');
@@ -160,14 +164,17 @@ static void json_result(struct buf *out, const struct promql_result *r)
 
 static bool print_result(struct ctl *c, struct str type, struct str result)
 {
-    return wants_json(c) ? promtool_print_json(c, type, result) : promtool_print_text(c, type, result);
+    return wants_json(c) ? promtool_print_json(c, type, result)
+                         : promtool_print_text(c, type, result);
 }
 
 /* ---- a data directory ---- */
 
 static bool open_directory(struct ctl *c, struct tsdb **db)
 {
-    const struct tsdb_options o = { .fs = fs_posix(), .dir = c->f.tsdb_path, .read_only = true, .no_lock = true };
+    const struct tsdb_options o = {
+        .fs = fs_posix(), .dir = c->f.tsdb_path, .read_only = true, .no_lock = true
+    };
     return tsdb_open(&o, clock_wall_ms(), db, &c->err);
 }
 
@@ -181,8 +188,12 @@ static bool query_directory(struct ctl *c, const struct promtool_range *q)
         return false;
     bool ok = open_directory(c, &db);
     if (ok) {
-        const struct promql_run run = { .storage = tsdb_storage(db), .start_ms = q->start, .end_ms = q->end, .step_ms = q->step_ms,
-                                        .is_range = q->step_ms > 0, .features = FEATURES };
+        const struct promql_run run = { .storage = tsdb_storage(db),
+                                        .start_ms = q->start,
+                                        .end_ms = q->end,
+                                        .step_ms = q->step_ms,
+                                        .is_range = q->step_ms > 0,
+                                        .features = FEATURES };
         struct buf json = { 0 };
         ok = promql_run(e, &run, &r, &c->err);
         if (ok)
@@ -224,29 +235,41 @@ static bool read_answer(struct ctl *c, struct str body, struct promtool_answer *
 {
     struct str status = STR_EMPTY, error_type = STR_EMPTY, error = STR_EMPTY, data = STR_EMPTY;
     const struct ctl_member whole[] = {
-        { "status", .text = &status }, { "errorType", .text = &error_type }, { "error", .text = &error }, { "data", .raw = &data }, { 0 },
+        { "status", .text = &status },
+        { "errorType", .text = &error_type },
+        { "error", .text = &error },
+        { "data", .raw = &data },
+        { 0 },
     };
-    const struct ctl_member of_query[] = { { "data.resultType", .text = &a->result_type }, { "data.result", .raw = &a->result }, { 0 } };
-    if (!ctl_read_json(c->arena, body, whole, &c->err) || (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, of_query, &c->err)))
+    const struct ctl_member of_query[] = { { "data.resultType", .text = &a->result_type },
+                                           { "data.result", .raw = &a->result },
+                                           { 0 } };
+    if (!ctl_read_json(c->arena, body, whole, &c->err) ||
+        (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, of_query, &c->err)))
         return err_wrap(&c->err, "bad_response");
     if (str_starts(data, STR("[")))
         a->result = data;
-    return str_eq(status, STR("success")) || err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
+    return str_eq(status, STR("success")) ||
+           err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
 }
 
 /* Takes the form over. One that a proxy does not let through as a POST is tried as a GET. */
-static bool ask(struct ctl *c, struct str server, const char *method, struct str path, struct buf *taken, struct promtool_answer *a)
+static bool ask(struct ctl *c, struct str server, const char *method, struct str path,
+                struct buf *taken, struct promtool_answer *a)
 {
-    const struct str form = arena_str_take(c->arena, taken), with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
+    const struct str form = arena_str_take(c->arena, taken),
+                     with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
     struct ctl_answer got;
     bool post = method[0] == 'P';
     *a = (struct promtool_answer){ STR_EMPTY, STR_EMPTY };
     if (!command_line_given(c->line, STR("timeout")))
         c->f.timeout_ns = TIMEOUT_NS;
-    if (post && !ctl_http(c, method, server, path, form, STR("application/x-www-form-urlencoded"), &got))
+    if (post &&
+        !ctl_http(c, method, server, path, form, STR("application/x-www-form-urlencoded"), &got))
         return false;
     if ((!post || got.status == 403 || got.status == 405 || got.status == 501) &&
-        !ctl_http(c, "GET", server, arena_concat(c->arena, with_form, ARRAY_LEN(with_form)), STR_EMPTY, STR_EMPTY, &got))
+        !ctl_http(c, "GET", server, arena_concat(c->arena, with_form, ARRAY_LEN(with_form)),
+                  STR_EMPTY, STR_EMPTY, &got))
         return false;
     if (got.status / 100 == 2 || got.status == 400 || got.status == 422)
         return read_answer(c, got.body, a);
@@ -254,7 +277,8 @@ static bool ask(struct ctl *c, struct str server, const char *method, struct str
                    got.status / 100 == 4   ? "client_error: client error:"
                    : got.status / 100 == 5 ? "server_error: server error:"
                                            : "bad_response: bad response code",
-                   got.status, got.body.n ? " (detail: " : "", STR_ARG(str_trim(got.body)), got.body.n ? ")" : "");
+                   got.status, got.body.n ? " (detail: " : "", STR_ARG(str_trim(got.body)),
+                   got.body.n ? ")" : "");
 }
 
 bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a)
@@ -286,10 +310,13 @@ int ctl_query_instant(struct ctl *c)
 {
     struct promtool_range q = { .end = clock_wall_ms() };
     struct promtool_answer a;
-    if (!read_arguments(c, "expr", &q) || !promtool_flag_time(c, c->f.query_time, "evaluation", &q.end))
+    if (!read_arguments(c, "expr", &q) ||
+        !promtool_flag_time(c, c->f.query_time, "evaluation", &q.end))
         return ctl_fail(c);
     q.start = q.end;
-    return ended(c, c->f.tsdb_path.n ? query_directory(c, &q) : promtool_ask_instant(c, &q, &a) && print_result(c, a.result_type, a.result));
+    return ended(c, c->f.tsdb_path.n ? query_directory(c, &q)
+                                     : promtool_ask_instant(c, &q, &a) &&
+                                           print_result(c, a.result_type, a.result));
 }
 
 int ctl_query_range(struct ctl *c)
@@ -297,7 +324,8 @@ int ctl_query_range(struct ctl *c)
     struct promtool_range q = { .end = clock_wall_ms() };
     struct promtool_answer a;
     int64_t step_ns = 0;
-    if (!read_arguments(c, "expr", &q) || (c->f.query_step.n && !flag_duration_parse(c->f.query_step, &step_ns, &c->err)) ||
+    if (!read_arguments(c, "expr", &q) ||
+        (c->f.query_step.n && !flag_duration_parse(c->f.query_step, &step_ns, &c->err)) ||
         !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
     q.start = q.end - 300000;
@@ -337,9 +365,11 @@ static bool print_list(struct ctl *c, struct str list)
     return jr_finish(&r, &c->err);
 }
 
-typedef bool list_elements(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w);
+typedef bool list_elements(struct ctl *c, const struct promtool_range *q, struct querier *querier,
+                           struct json_writer *w);
 
-static bool list_series(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w)
+static bool list_series(struct ctl *c, const struct promtool_range *q, struct querier *querier,
+                        struct json_writer *w)
 {
     bool ok = true;
     (void)q;
@@ -357,7 +387,8 @@ static bool list_series(struct ctl *c, const struct promtool_range *q, struct qu
     return ok;
 }
 
-static bool list_values(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w)
+static bool list_values(struct ctl *c, const struct promtool_range *q, struct querier *querier,
+                        struct json_writer *w)
 {
     struct strs values = { 0 };
     bool ok = querier_label_values(querier, q->expr, NULL, 0, &values, &c->err);
@@ -388,13 +419,15 @@ static bool list_directory(struct ctl *c, const struct promtool_range *q, list_e
     return ok;
 }
 
-static int list(struct ctl *c, struct promtool_range q, const char *method, struct str path, list_elements *of_directory)
+static int list(struct ctl *c, struct promtool_range q, const char *method, struct str path,
+                list_elements *of_directory)
 {
     struct promtool_answer a;
     struct buf form = { 0 };
     q.start = INT64_MIN / 2;
     q.end = INT64_MAX / 2;
-    if (!promtool_flag_time(c, c->f.query_start, "start", &q.start) || !promtool_flag_time(c, c->f.query_end, "end", &q.end))
+    if (!promtool_flag_time(c, c->f.query_start, "start", &q.start) ||
+        !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
     if (c->f.tsdb_path.n)
         return ended(c, list_directory(c, &q, of_directory));

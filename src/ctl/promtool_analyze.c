@@ -82,7 +82,8 @@ static void report_series(struct buf *out, const struct usage *u, struct summary
 
 static void write_report(struct buf *out, const char *kind, const struct summary report[FIGURES])
 {
-    static const char *const names[FIGURES] = { "min populated", "avg populated", "max populated", "total" };
+    static const char *const names[FIGURES] = { "min populated", "avg populated", "max populated",
+                                                "total" };
     const struct summary *populated = &report[FIGURE_MAX], *buckets = &report[FIGURE_BUCKETS];
     if (buckets->count == 0)
         return;
@@ -133,7 +134,10 @@ static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *s
             jr_str(r, &upper);
         while (jr_element(r))
             jr_skip(r);
-        map_put(seen, arena_printf(a, "%lld %.*s %.*s", (long long)boundaries, STR_ARG(lower), STR_ARG(upper)), seen);
+        map_put(seen,
+                arena_printf(a, "%lld %.*s %.*s", (long long)boundaries, STR_ARG(lower),
+                             STR_ARG(upper)),
+                seen);
         n++;
     }
     return n;
@@ -281,7 +285,10 @@ static bool analyze(struct analysis *x, struct str matcher, wall_ms end)
     buf_printf(&expr, "%.*s[", STR_ARG(matcher));
     duration_write(&expr, c->f.p.span_ns / 1000000);
     buf_byte(&expr, ']');
-    if (!promtool_ask_instant(c, &(struct promtool_range){ c->f.p.server, arena_str_take(c->arena, &expr), .end = end }, &answer))
+    if (!promtool_ask_instant(
+            c,
+            &(struct promtool_range){ c->f.p.server, arena_str_take(c->arena, &expr), .end = end },
+            &answer))
         return false;
     x->classics = NULL;
     x->end = &x->classics;
@@ -298,7 +305,8 @@ int promtool_query_analyze(struct ctl *c)
     struct analysis x = { .ctl = c };
     wall_ms end = clock_wall_ms();
     if (!str_eq(c->f.p.metric_type, STR("histogram")))
-        return ctl_refuse(c, "analyze type is %.*s, must be 'histogram'", STR_ARG(c->f.p.metric_type));
+        return ctl_refuse(c, "analyze type is %.*s, must be 'histogram'",
+                          STR_ARG(c->f.p.metric_type));
     if (c->f.query_time.n && !promtool_parse_time(c->f.query_time, &end, &c->err))
         return ctl_fail(c);
     buf_c(&c->out, "Bucket stats for each histogram series over time\n"
@@ -311,7 +319,8 @@ int promtool_query_analyze(struct ctl *c)
     map_deinit(&x.classics_by_name);
     if (!ok)
         return ctl_fail(c);
-    buf_c(&c->out, "\nAggregated bucket stats\n-----------------------\nEach line shows min/avg/max over the series above.\n");
+    buf_c(&c->out, "\nAggregated bucket stats\n-----------------------\nEach line shows "
+                   "min/avg/max over the series above.\n");
     write_report(&c->out, "Native", x.native);
     write_report(&c->out, "Classic", x.classic);
     return 0;

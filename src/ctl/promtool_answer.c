@@ -175,7 +175,8 @@ static bool write_series(struct ctl *c, const struct promtool_series *s)
 
 static int series_cmp(const void *a, const void *b)
 {
-    return labels_cmp(((const struct promtool_series *)a)->labels, ((const struct promtool_series *)b)->labels);
+    return labels_cmp(((const struct promtool_series *)a)->labels,
+                      ((const struct promtool_series *)b)->labels);
 }
 
 static bool write_all_series(struct ctl *c, struct json_reader *r, bool sorts)

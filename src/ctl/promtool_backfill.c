@@ -39,7 +39,8 @@ static void write_sample(struct buf *out, struct labels ls, double v, wall_ms t)
     buf_printf(out, " %lld.%03d\n", (long long)(t / 1000), (int)(t % 1000));
 }
 
-static struct labels recorded_labels(struct arena *a, struct labels found, const struct rule_spec *rule)
+static struct labels recorded_labels(struct arena *a, struct labels found,
+                                     const struct rule_spec *rule)
 {
     struct label *v = arena_alloc_array(a, found.n + rule->labels.n + 1, sizeof *v);
     size_t n = 0;
@@ -51,7 +52,8 @@ static struct labels recorded_labels(struct arena *a, struct labels found, const
     return labels_normalize(v, n);
 }
 
-static bool ask_rule(struct ctl *c, const struct rule_spec *rule, struct promtool_range q, struct buf *out)
+static bool ask_rule(struct ctl *c, const struct rule_spec *rule, struct promtool_range q,
+                     struct buf *out)
 {
     struct json_reader all, points;
     struct promtool_answer answer;
@@ -89,14 +91,18 @@ static bool write_block(struct backfill *b)
 /* At the instants at which a server with this file evaluates the group, so that its samples go on where these end. */
 static bool ask_group(struct backfill *b, const struct rule_group_spec *g, wall_ms from, wall_ms to)
 {
-    wall_ms turn = (rule_turn_before(g, from * RULE_NS_PER_MS) + RULE_NS_PER_MS / 2) / RULE_NS_PER_MS;
-    const struct promtool_range q = { .server = b->ctl->f.p.server, .start = turn < from ? turn + g->interval_ms : turn, .end = to,
+    wall_ms turn =
+        (rule_turn_before(g, from * RULE_NS_PER_MS) + RULE_NS_PER_MS / 2) / RULE_NS_PER_MS;
+    const struct promtool_range q = { .server = b->ctl->f.p.server,
+                                      .start = turn < from ? turn + g->interval_ms : turn,
+                                      .end = to,
                                       .step_ms = g->interval_ms };
     for (size_t i = 0; q.start <= to && i < g->rules_count; i++) {
         const struct rule_spec *rule = &g->rules[i];
         if (rule->is_alert)
             continue;
-        if ((map_get(&b->names, rule->name) && !write_block(b)) || !ask_rule(b->ctl, rule, q, &b->text))
+        if ((map_get(&b->names, rule->name) && !write_block(b)) ||
+            !ask_rule(b->ctl, rule, q, &b->text))
             return false;
         map_put(&b->names, rule->name, b);
     }
@@ -113,8 +119,11 @@ static bool ask_all(struct backfill *b, wall_ms from, wall_ms to)
     c->arena = &answers;
     for (size_t i = 0; ok && i < b->files_count; i++)
         for (size_t k = 0; ok && k < b->files[i].groups_count; k++) {
-            struct rule_group_spec g = rule_file_spec(&b->files[i], k, c->f.files.v[i], c->f.p.eval_interval_ns / 1000000, c->arena);
-            ok = g.interval_ms > 0 ? ask_group(b, &g, from, to) : err_set(&c->err, ERR_INVALID, "--eval-interval must be 1ms at least");
+            struct rule_group_spec g = rule_file_spec(&b->files[i], k, c->f.files.v[i],
+                                                      c->f.p.eval_interval_ns / 1000000, c->arena);
+            ok = g.interval_ms > 0
+                     ? ask_group(b, &g, from, to)
+                     : err_set(&c->err, ERR_INVALID, "--eval-interval must be 1ms at least");
         }
     ok = ok && write_block(b);
     c->arena = lasting;
@@ -128,7 +137,8 @@ static bool import(struct backfill *b)
     int64_t length = tsdb_verb_block_length(b->ctl->f.max_block_duration_ms);
     for (wall_ms block = b->start / length * length; ok && block <= b->end; block += length) {
         wall_ms last = block + length - 1;
-        ctl_progress(b->ctl, "evaluating rules", (double)(block - b->start) / (double)(b->end - b->start));
+        ctl_progress(b->ctl, "evaluating rules",
+                     (double)(block - b->start) / (double)(b->end - b->start));
         ok = ask_all(b, block > b->start ? block : b->start, last < b->end ? last : b->end);
     }
     buf_deinit(&b->text);
@@ -146,8 +156,8 @@ static bool load_rules(struct backfill *b)
         struct str text;
         ok = ctl_read_file(c, c->f.files.v[i], &text, &c->err);
         if (ok && !rule_file_parse(&b->files[b->files_count++], text, &options))
-            ok = err_set(&c->err, ERR_INVALID, "rule importer parse error: %.*s: %.*s", STR_ARG(c->f.files.v[i]),
-                         STR_ARG(b->files[i].errors[0]));
+            ok = err_set(&c->err, ERR_INVALID, "rule importer parse error: %.*s: %.*s",
+                         STR_ARG(c->f.files.v[i]), STR_ARG(b->files[i].errors[0]));
     }
     return ok;
 }
@@ -161,7 +171,8 @@ static bool read_span(struct backfill *b)
     if (!promtool_parse_time(c->f.query_start, &b->start, &c->err))
         return err_wrap(&c->err, "error parsing start time");
     if (b->start < 0 || b->end > DURATION_MS_MAX)
-        return err_set(&c->err, ERR_INVALID, "rules are evaluated from 1970 to 2262 only; times are in seconds");
+        return err_set(&c->err, ERR_INVALID,
+                       "rules are evaluated from 1970 to 2262 only; times are in seconds");
     return b->start < b->end || err_set(&c->err, ERR_INVALID, "start time is not before end time");
 }
 

@@ -26,7 +26,8 @@ bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *fil
 {
     struct buf names = { 0 };
     bool ok = glob_list(fs_posix(), pattern, &names, err);
-    for (struct str rest = arena_str_take(c->arena, &names); rest.n; str_split(&rest, '\0', &files->v[files->n++]))
+    for (struct str rest = arena_str_take(c->arena, &names); rest.n;
+         str_split(&rest, '\0', &files->v[files->n++]))
         ARENA_RESERVE(c->arena, files->v, files->capacity, files->n + 1);
     return ok;
 }
@@ -86,14 +87,16 @@ static bool check_credential_files(const struct ctl *c, const struct http_client
 }
 
 /* The files of all patterns. One that is no pattern must be there. */
-static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out, struct err *err)
+static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out,
+                            struct err *err)
 {
     for (size_t i = 0; i < patterns.n; i++) {
         size_t before = out->n;
         if (!promtool_glob(c, patterns.v[i], out, err))
             return false;
         if (out->n == before && str_find_byte(patterns.v[i], '*') == STR_NPOS)
-            return err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file", bind_quote(patterns.v[i]).text);
+            return err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file",
+                           bind_quote(patterns.v[i]).text);
     }
     return true;
 }
@@ -103,7 +106,8 @@ static bool find_rule_files(struct ctl *c, struct str_list patterns, struct prom
 /* Without the file system only the text itself is read: that tells whose fault an error is. */
 static struct config *load_whole(struct ctl *c, struct str path, struct err *err)
 {
-    struct config *text_alone = ctl_load_config_file(c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
+    struct config *text_alone = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
     if (!text_alone) {
         err_wrap(err, "parsing YAML file %.*s", STR_ARG(path));
         return NULL;
@@ -111,16 +115,20 @@ static struct config *load_whole(struct ctl *c, struct str path, struct err *err
     if (c->f.p.syntax_only)
         return text_alone;
     config_release(text_alone);
-    struct config *config = ctl_load_config_file(c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL, err);
+    struct config *config = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL,
+        err);
     if (!config)
         err_wrap(err, "error loading scrape configs");
     return config;
 }
 
-static bool check_parts(struct ctl *c, const struct prometheus_config *p, struct promtool_files *rule_files, struct err *err)
+static bool check_parts(struct ctl *c, const struct prometheus_config *p,
+                        struct promtool_files *rule_files, struct err *err)
 {
     bool syntax_only = c->f.p.syntax_only;
-    if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) || (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
+    if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) ||
+        (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
         return false;
     for (size_t i = 0; i < p->jobs_count; i++)
         if (!check_credential_files(c, &p->jobs[i]->http, err) ||
@@ -215,7 +223,8 @@ static bool check_web_file(struct ctl *c, struct str path, struct err *err)
 {
     struct str text;
     struct web_config web = { 0 };
-    if (!ctl_read_file(c, path, &text, err) || !web_config_parse(c->arena, text, fs_dir_of(path), NULL, &web, err))
+    if (!ctl_read_file(c, path, &text, err) ||
+        !web_config_parse(c->arena, text, fs_dir_of(path), NULL, &web, err))
         return false;
     struct tls_server *tls = web.tls_enabled ? web_tls_load(fs_posix(), &web.tls, err) : NULL;
     tls_server_release(tls);
@@ -228,7 +237,8 @@ int promtool_check_web_config(struct ctl *c)
     for (size_t i = 0; i < c->f.files.n; i++) {
         struct err err = { 0 };
         bool ok = check_web_file(c, c->f.files.v[i], &err);
-        promtool_complain(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]), ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
+        promtool_complain(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]),
+                          ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
         code |= !ok;
     }
     return code;
@@ -239,13 +249,15 @@ int promtool_check_web_config(struct ctl *c)
 static int check_server(struct ctl *c, const char *path)
 {
     struct ctl_answer answer;
-    bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) && !command_line_given(c->line, STR("url"));
+    bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) &&
+                     !command_line_given(c->line, STR("url"));
     struct str server = as_amtool ? c->f.urls.v[0] : c->f.p.server;
     c->f.timeout_ns = INT64_C(10000000000);
     if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &answer))
         return ctl_fail(c);
     if (answer.status != 200)
-        return ctl_refuse(c, "check failed: URL=%.*s, status=%d", STR_ARG(ctl_server_url(c, server)), answer.status);
+        return ctl_refuse(c, "check failed: URL=%.*s, status=%d",
+                          STR_ARG(ctl_server_url(c, server)), answer.status);
     promtool_complain(c, "  SUCCESS:  %.*s\n", STR_ARG(answer.body));
     return 0;
 }

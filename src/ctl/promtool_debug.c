@@ -7,10 +7,10 @@
 
 #include <stdio.h>
 
-#define ARCHIVE        "debug.tar.gz"
-#define TAR_BLOCK      512
-#define PROFILE_MAX    ((size_t)256 << 20)
-#define TIMEOUT_NS     INT64_C(120000000000) /* two profiles take 30 s each */
+#define ARCHIVE     "debug.tar.gz"
+#define TAR_BLOCK   512
+#define PROFILE_MAX ((size_t)256 << 20)
+#define TIMEOUT_NS  INT64_C(120000000000) /* two profiles take 30 s each */
 
 enum { PROFILES = 1, METRICS = 2 };
 static const struct endpoint {
@@ -41,7 +41,10 @@ static void add_file(struct buf *tar, const char *name, struct str bytes)
     snprintf(header + 136, 12, "%011o", 0U);
     memset(header + 148, ' ', 8);
     header[156] = '0';
-    memcpy(header + 257, "ustar\0" "00", 8);
+    memcpy(header + 257,
+           "ustar\0"
+           "00",
+           8);
     for (size_t i = 0; i < TAR_BLOCK; i++)
         sum += (unsigned char)header[i];
     snprintf(header + 148, 8, "%06o", sum);

@@ -38,7 +38,8 @@ struct promtool_files {
     struct str *v;
     size_t n, capacity;
 };
-MUST_CHECK bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files, struct err *err);
+MUST_CHECK bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files,
+                              struct err *err);
 struct promtool_range {
     struct str server, expr;
     wall_ms start, end;
@@ -49,8 +50,10 @@ struct promtool_answer { /* in the program's arena */
     struct str result; /* JSON: data.result, or data if that is a list */
 };
 /* Queries of a server's API; an instant one is for the end of the range. */
-MUST_CHECK bool promtool_ask_range(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a);
-MUST_CHECK bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a);
+MUST_CHECK bool promtool_ask_range(struct ctl *c, const struct promtool_range *q,
+                                   struct promtool_answer *a);
+MUST_CHECK bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q,
+                                     struct promtool_answer *a);
 
 /* ---- results (promtool_answer.c); errors of reading stay with the reader ---- */
 

@@ -18,7 +18,8 @@ struct problems {
     struct problem *v;
     size_t n, capacity;
 };
-static void PRINTF_LIKE(3, 4) blame(struct problems *p, const struct page_family *f, const char *fmt, ...)
+static void PRINTF_LIKE(3, 4)
+    blame(struct problems *p, const struct page_family *f, const char *fmt, ...)
 {
     ARENA_RESERVE(p->arena, p->v, p->capacity, p->n + 1);
     va_list ap;
@@ -31,22 +32,25 @@ static const struct unit {
     struct str name, base;
 } units[] = {
 #define UNIT(name_, base_) { STR_INIT(name_), STR_INIT(base_) }
-    UNIT("amperes", "amperes"), UNIT("bytes", "bytes"),   UNIT("celsius", "celsius"),    UNIT("grams", "grams"),
-    UNIT("joules", "joules"),   UNIT("kelvin", "kelvin"), UNIT("meters", "meters"),      UNIT("metres", "metres"),
-    UNIT("seconds", "seconds"), UNIT("volts", "volts"),   UNIT("minutes", "seconds"),    UNIT("hours", "seconds"),
-    UNIT("days", "seconds"),    UNIT("weeks", "seconds"), UNIT("kelvins", "kelvin"),     UNIT("fahrenheit", "celsius"),
-    UNIT("rankine", "celsius"), UNIT("inches", "meters"), UNIT("yards", "meters"),       UNIT("miles", "meters"),
-    UNIT("bits", "bytes"),      UNIT("pounds", "grams"),  UNIT("calories", "joules"),    UNIT("ounces", "grams"),
+    UNIT("amperes", "amperes"),    UNIT("bytes", "bytes"),     UNIT("celsius", "celsius"),
+    UNIT("grams", "grams"),        UNIT("joules", "joules"),   UNIT("kelvin", "kelvin"),
+    UNIT("meters", "meters"),      UNIT("metres", "metres"),   UNIT("seconds", "seconds"),
+    UNIT("volts", "volts"),        UNIT("minutes", "seconds"), UNIT("hours", "seconds"),
+    UNIT("days", "seconds"),       UNIT("weeks", "seconds"),   UNIT("kelvins", "kelvin"),
+    UNIT("fahrenheit", "celsius"), UNIT("rankine", "celsius"), UNIT("inches", "meters"),
+    UNIT("yards", "meters"),       UNIT("miles", "meters"),    UNIT("bits", "bytes"),
+    UNIT("pounds", "grams"),       UNIT("calories", "joules"), UNIT("ounces", "grams"),
 };
 static const struct str prefixes[] = {
-    STR_INIT(""),      STR_INIT("pico"),  STR_INIT("nano"), STR_INIT("micro"), STR_INIT("milli"),
-    STR_INIT("centi"), STR_INIT("deci"),  STR_INIT("deca"), STR_INIT("hecto"), STR_INIT("kilo"),
-    STR_INIT("kibi"),  STR_INIT("mega"),  STR_INIT("mibi"), STR_INIT("giga"),  STR_INIT("gibi"),
-    STR_INIT("tera"),  STR_INIT("tebi"),  STR_INIT("peta"), STR_INIT("pebi"),
+    STR_INIT(""),      STR_INIT("pico"), STR_INIT("nano"), STR_INIT("micro"), STR_INIT("milli"),
+    STR_INIT("centi"), STR_INIT("deci"), STR_INIT("deca"), STR_INIT("hecto"), STR_INIT("kilo"),
+    STR_INIT("kibi"),  STR_INIT("mega"), STR_INIT("mibi"), STR_INIT("giga"),  STR_INIT("gibi"),
+    STR_INIT("tera"),  STR_INIT("tebi"), STR_INIT("peta"), STR_INIT("pebi"),
 };
 static const struct str abbreviations[] = {
-    STR_INIT("s"),  STR_INIT("ms"), STR_INIT("us"), STR_INIT("ns"), STR_INIT("sec"), STR_INIT("b"), STR_INIT("kb"),
-    STR_INIT("mb"), STR_INIT("gb"), STR_INIT("tb"), STR_INIT("pb"), STR_INIT("m"),   STR_INIT("h"), STR_INIT("d"),
+    STR_INIT("s"),  STR_INIT("ms"), STR_INIT("us"), STR_INIT("ns"), STR_INIT("sec"),
+    STR_INIT("b"),  STR_INIT("kb"), STR_INIT("mb"), STR_INIT("gb"), STR_INIT("tb"),
+    STR_INIT("pb"), STR_INIT("m"),  STR_INIT("h"),  STR_INIT("d"),
 };
 
 static const struct unit *find_unit(struct str word)
@@ -88,7 +92,8 @@ static bool is_camel_case(struct str s)
 
 static void lint_name(struct problems *p, const struct page_family *f)
 {
-    bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM, summary = f->type == EXPFMT_SUMMARY;
+    bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM,
+         summary = f->type == EXPFMT_SUMMARY;
     bool total = str_ends(f->name, STR("_total")), typed = f->type != EXPFMT_UNKNOWN;
     if (counter && !total)
         blame(p, f, "is a counter, but its name does not end in _total");
@@ -116,9 +121,11 @@ static void lint_labels(struct problems *p, const struct page_family *f)
     for (const struct page_metric *m = f->metrics; m; m = m->next)
         for (size_t k = 0; k < m->labels.n; k++) {
             struct str name = m->labels.v[k].name;
-            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le")))
+            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM &&
+                str_eq(name, STR("le")))
                 blame(p, f, "has the label le, which is reserved for histograms");
-            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY && str_eq(name, STR("quantile")))
+            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY &&
+                str_eq(name, STR("quantile")))
                 blame(p, f, "has the label quantile, which is reserved for summaries");
             if (is_camel_case(name))
                 blame(p, f, "has a camelCase label; separate words with underscores");
@@ -191,7 +198,9 @@ static void write_cardinality(struct ctl *c, const struct page_family *page)
     struct row *rows = arena_alloc_array(c->arena, families, sizeof *rows);
     for (const struct page_family *f = page; f; f = f->next) {
         bool compound = f->type == EXPFMT_TYPE_HISTOGRAM || f->type == EXPFMT_SUMMARY;
-        rows[n] = (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1), n };
+        rows[n] =
+            (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1),
+                          n };
         total += rows[n++].series;
     }
     mem_sort(rows, n, sizeof *rows, row_cmp);
@@ -214,12 +223,17 @@ int promtool_check_metrics(struct ctl *c)
     struct str text;
     struct err err = { 0 };
     if (!lints && !c->f.extended) {
-        promtool_complain(c, "error: at least one of --extended or linting must be enabled\n"
-                             "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
+        promtool_complain(
+            c,
+            "error: at least one of --extended or linting must be enabled\n"
+            "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
         return 1;
     }
     if (!ctl_read_file(c, STR("-"), &text, &err) || !page_read(c->arena, text, &page, &err)) {
-        promtool_complain(c, "%s %s\n", lints ? "error while linting:" : "error while parsing text to metric families:", err.text);
+        promtool_complain(c, "%s %s\n",
+                          lints ? "error while linting:"
+                                : "error while parsing text to metric families:",
+                          err.text);
         return 1;
     }
     size_t problems = lints ? lint(c, page) : 0;

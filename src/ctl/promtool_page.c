@@ -79,8 +79,10 @@ static bool take_quoted(struct reader *r, const char *what, struct str *out)
     if (!take_escaped(r, '"', out))
         return false;
     if (take(r, 1).n == 0)
-        return err_set(r->err, ERR_INVALID, "%s %s contains unescaped new-line", what, bind_quote(*out).text);
-    return utf8_valid(*out) || err_set(r->err, ERR_INVALID, "invalid %s %s", what, bind_quote(*out).text);
+        return err_set(r->err, ERR_INVALID, "%s %s contains unescaped new-line", what,
+                       bind_quote(*out).text);
+    return utf8_valid(*out) ||
+           err_set(r->err, ERR_INVALID, "invalid %s %s", what, bind_quote(*out).text);
 }
 
 enum name_of { OF_METRIC, OF_LABEL };
@@ -92,7 +94,8 @@ static bool take_name(struct reader *r, enum name_of of, struct str *out)
         return take_quoted(r, of == OF_METRIC ? "metric name" : "label name", out);
     for (; n < r->rest.n; n++) {
         char c = r->rest.p[n];
-        if (!ascii_is_alpha(c) && c != '_' && !(n && ascii_is_digit(c)) && !(of == OF_METRIC && c == ':'))
+        if (!ascii_is_alpha(c) && c != '_' && !(n && ascii_is_digit(c)) &&
+            !(of == OF_METRIC && c == ':'))
             break;
     }
     *out = take(r, n);
@@ -101,7 +104,8 @@ static bool take_name(struct reader *r, enum name_of of, struct str *out)
 
 static bool parse_float(struct str s, double *v)
 {
-    return str_find_byte(s, 'p') == STR_NPOS && str_find_byte(s, 'P') == STR_NPOS && num_parse_f64(s, v, NULL);
+    return str_find_byte(s, 'p') == STR_NPOS && str_find_byte(s, 'P') == STR_NPOS &&
+           num_parse_f64(s, v, NULL);
 }
 
 /* ---- families ---- */
@@ -116,10 +120,13 @@ struct str page_own_label(const struct page_family *f)
 /* x_bucket, x_count and x_sum are x's if x is of such a kind. */
 static struct page_family *family_of(struct reader *r, struct str name)
 {
-    static const struct str endings[] = { STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum") };
+    static const struct str endings[] = { STR_INIT("_bucket"), STR_INIT("_count"),
+                                          STR_INIT("_sum") };
     struct page_family *f = map_get(&r->families, name);
     for (size_t i = 0; !f && i < ARRAY_LEN(endings); i++) {
-        f = str_ends(name, endings[i]) ? map_get(&r->families, str_sub(name, 0, name.n - endings[i].n)) : NULL;
+        f = str_ends(name, endings[i])
+                ? map_get(&r->families, str_sub(name, 0, name.n - endings[i].n))
+                : NULL;
         if (f && (page_own_label(f).n == 0 || (f->type == EXPFMT_SUMMARY && i == 0)))
             f = NULL;
     }
@@ -146,7 +153,9 @@ static bool read_type(struct reader *r, struct page_family *f)
         { STR_INIT("gauge_histogram"), EXPFMT_GAUGE_HISTOGRAM },
     };
     if (f->has_type)
-        return err_set(r->err, ERR_INVALID, "second TYPE line for metric name %s, or TYPE reported after samples", bind_quote(f->name).text);
+        return err_set(r->err, ERR_INVALID,
+                       "second TYPE line for metric name %s, or TYPE reported after samples",
+                       bind_quote(f->name).text);
     f->has_type = true;
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         f->type = types[i].type;
@@ -175,7 +184,8 @@ static bool read_comment(struct reader *r)
     if (!is_help)
         return read_type(r, f);
     if (f->has_help)
-        return err_set(r->err, ERR_INVALID, "second HELP line for metric name %s", bind_quote(f->name).text);
+        return err_set(r->err, ERR_INVALID, "second HELP line for metric name %s",
+                       bind_quote(f->name).text);
     f->has_help = true;
     return take_escaped(r, '\n', &f->help);
 }
@@ -186,7 +196,8 @@ static bool unexpected(struct reader *r, const char *what)
 {
     const char c = peek(r);
     struct str quoted = arena_printf(r->arena, "%s", bind_quote(str_of(&c, 1)).text);
-    return err_set(r->err, ERR_INVALID, "%s '%.*s'", what, STR_ARG(c == '"' ? STR("\"") : str_sub(quoted, 1, quoted.n - 2)));
+    return err_set(r->err, ERR_INVALID, "%s '%.*s'", what,
+                   STR_ARG(c == '"' ? STR("\"") : str_sub(quoted, 1, quoted.n - 2)));
 }
 
 /* From the = behind its name. */
@@ -199,7 +210,8 @@ static bool read_label(struct reader *r, struct str metric, struct str name)
         return err_set(r->err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
     for (size_t i = 0; i < r->labels_count; i++)
         if (str_eq(r->labels[i].name, name))
-            return err_set(r->err, ERR_INVALID, "duplicate label names for metric %s", bind_quote(metric).text);
+            return err_set(r->err, ERR_INVALID, "duplicate label names for metric %s",
+                           bind_quote(metric).text);
     take(r, 1);
     if (skip_blanks(r) != '"')
         return unexpected(r, "expected '\"' at start of label value, found");
@@ -221,7 +233,8 @@ static bool read_braces(struct reader *r, struct str *metric)
         if (!take_name(r, OF_LABEL, &name))
             return false;
         if (name.n == 0)
-            return err_set(r->err, ERR_INVALID, "invalid label name for metric %s", bind_quote(*metric).text);
+            return err_set(r->err, ERR_INVALID, "invalid label name for metric %s",
+                           bind_quote(*metric).text);
         char next = skip_blanks(r);
         if (metric->n == 0 && (next == ',' || next == '}'))
             *metric = name;
@@ -243,7 +256,8 @@ static bool take_bound(struct reader *r, struct str own, double *bound)
         if (!str_eq(l.name, own))
             r->labels[n++] = l;
         else if (!parse_float(l.value, bound))
-            return err_set(r->err, ERR_INVALID, "expected float as value for '%.*s' label, got %s", STR_ARG(own), bind_quote(l.value).text);
+            return err_set(r->err, ERR_INVALID, "expected float as value for '%.*s' label, got %s",
+                           STR_ARG(own), bind_quote(l.value).text);
     }
     r->labels_count = n;
     return true;
@@ -277,8 +291,10 @@ static bool read_time(struct reader *r, wall_ms *t)
     skip_blanks(r);
     struct str word = take_word(r);
     if (!num_parse_i64(word, 10, t))
-        return err_set(r->err, ERR_INVALID, "expected integer as timestamp, got %s", bind_quote(word).text);
-    return r->rest.n == 0 || err_set(r->err, ERR_INVALID, "spurious string after timestamp: %s", bind_quote(r->rest).text);
+        return err_set(r->err, ERR_INVALID, "expected integer as timestamp, got %s",
+                       bind_quote(word).text);
+    return r->rest.n == 0 || err_set(r->err, ERR_INVALID, "spurious string after timestamp: %s",
+                                     bind_quote(r->rest).text);
 }
 
 static bool read_sample(struct reader *r)
@@ -298,18 +314,21 @@ static bool read_sample(struct reader *r)
     skip_blanks(r);
     struct str word = take_word(r);
     if (!parse_float(word, &v))
-        return err_set(r->err, ERR_INVALID, "expected float as value, got %s", bind_quote(word).text);
+        return err_set(r->err, ERR_INVALID, "expected float as value, got %s",
+                       bind_quote(word).text);
     struct page_metric *m = metric_of(r, f);
     bool counts = str_eq(own, STR("le"));
     if (own.n == 0 || str_eq(ending, STR("_sum"))) {
         m->value = v;
     } else if (str_eq(ending, STR("_count"))) {
         if (counts && v < 0)
-            return err_set(r->err, ERR_INVALID, "negative count for histogram %s", bind_quote(f->name).text);
+            return err_set(r->err, ERR_INVALID, "negative count for histogram %s",
+                           bind_quote(f->name).text);
         m->count = v;
     } else if (!isnan(bound)) {
         if (counts && v < 0)
-            return err_set(r->err, ERR_INVALID, "negative bucket population for histogram %s", bind_quote(f->name).text);
+            return err_set(r->err, ERR_INVALID, "negative bucket population for histogram %s",
+                           bind_quote(f->name).text);
         struct page_part *part = ARENA_NEW(r->arena, struct page_part);
         *part = (struct page_part){ .bound = bound, .value = v };
         *(m->parts ? &m->last_part->next : &m->parts) = part;

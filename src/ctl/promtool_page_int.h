@@ -15,9 +15,10 @@ struct page_part { /* a bucket or a quantile */
 };
 struct page_metric {
     struct page_metric *next;
-    struct labels labels; /* in the page's order, empty values too; without the name and the family's own label */
-    wall_ms t;            /* 0: none */
-    double value, count;  /* with parts: _sum and _count */
+    struct labels
+        labels; /* in the page's order, empty values too; without the name and the family's own label */
+    wall_ms t;           /* 0: none */
+    double value, count; /* with parts: _sum and _count */
     struct page_part *parts, *last_part;
     size_t parts_count;
 };
@@ -32,7 +33,8 @@ struct page_family {
 
 /* The families that have samples, in the order of their first; all in the arena or in the text.
  * ERR_INVALID: "text format parsing error in line 3: ..". */
-MUST_CHECK bool page_read(struct arena *a, struct str text, struct page_family **out, struct err *err);
+MUST_CHECK bool page_read(struct arena *a, struct str text, struct page_family **out,
+                          struct err *err);
 /* "le", "quantile", or nothing if the family's metrics have no parts. */
 struct str page_own_label(const struct page_family *f);
 

@@ -40,7 +40,8 @@ static bool change_selector(void *arg, const struct promql_node *n)
 static int print_expression(struct ctl *c, struct change *change)
 {
     if (c->program == &promtool_program && !c->f.p.experimental) {
-        promtool_complain(c, "This command is experimental and requires the --experimental flag to be set.\n");
+        promtool_complain(
+            c, "This command is experimental and requires the --experimental flag to be set.\n");
         return 1;
     }
     struct promql_expr *e = promql_parse(c->f.queries.v[0], c->promql_features, &c->err);
@@ -67,8 +68,11 @@ static int change_matchers(struct ctl *c, size_t words, bool deletes)
         return ctl_refuse(c, "required argument '%s' not provided", missing[args->n]);
     if (args->n > words)
         return ctl_refuse(c, "unexpected %.*s", STR_ARG(args->v[words]));
-    struct change change = { .ctl = c, .name = args->v[1], .value = deletes ? STR_EMPTY : args->v[2], .deletes = deletes };
-    while (!deletes && !str_eq(c->f.p.match_type, match_op_text(change.op))) /* the flag is an enumeration */
+    struct change change = {
+        .ctl = c, .name = args->v[1], .value = deletes ? STR_EMPTY : args->v[2], .deletes = deletes
+    };
+    while (!deletes &&
+           !str_eq(c->f.p.match_type, match_op_text(change.op))) /* the flag is an enumeration */
         change.op++;
     return print_expression(c, &change);
 }

@@ -39,7 +39,8 @@ static uint32_t symbol(struct push *p, struct str s)
     return *known;
 }
 
-static void write_series(struct push *p, const struct page_family *f, struct labels ls, double v, wall_ms t)
+static void write_series(struct push *p, const struct page_family *f, struct labels ls, double v,
+                         wall_ms t)
 {
     size_t series = pb_begin(&p->message, p->v2 ? 5 : 1);
     if (p->v2) {
@@ -66,7 +67,8 @@ static void write_series(struct push *p, const struct page_family *f, struct lab
 }
 
 /* The page's labels win over those of --label, but its job is exported_job. */
-static struct labels labels_of(struct push *p, const struct page_family *f, const struct page_metric *m, const char *ending, double bound)
+static struct labels labels_of(struct push *p, const struct page_family *f,
+                               const struct page_metric *m, const char *ending, double bound)
 {
     struct arena *a = p->ctl->arena;
     struct label *v = arena_alloc_array(a, p->extra.n + m->labels.n + 2, sizeof *v);
@@ -75,12 +77,14 @@ static struct labels labels_of(struct push *p, const struct page_family *f, cons
         v[n++] = p->extra.v[i];
     for (size_t i = 0; i < m->labels.n; i++) {
         struct label l = m->labels.v[i];
-        v[n++] = (struct label){ str_eq(l.name, STR("job")) ? STR("exported_job") : l.name, l.value };
+        v[n++] =
+            (struct label){ str_eq(l.name, STR("job")) ? STR("exported_job") : l.name, l.value };
     }
     v[n++] = (struct label){ STR("__name__"), arena_printf(a, "%.*s%s", STR_ARG(f->name), ending) };
     if (!isnan(bound)) {
         char text[NUM_F64_MAX];
-        v[n++] = (struct label){ page_own_label(f), arena_str(a, str_of(text, num_format_f64(text, bound))) };
+        v[n++] = (struct label){ page_own_label(f),
+                                 arena_str(a, str_of(text, num_format_f64(text, bound))) };
     }
     return labels_normalize(v, n);
 }
@@ -88,10 +92,12 @@ static struct labels labels_of(struct push *p, const struct page_family *f, cons
 static void write_metric(struct push *p, const struct page_family *f, const struct page_metric *m)
 {
     wall_ms t = m->t ? m->t : p->now;
-    bool compound = page_own_label(f).n > 0, histogram = compound && f->type != EXPFMT_SUMMARY, lacks_infinite = histogram;
+    bool compound = page_own_label(f).n > 0, histogram = compound && f->type != EXPFMT_SUMMARY,
+         lacks_infinite = histogram;
     for (const struct page_part *part = m->parts; part; part = part->next) {
         lacks_infinite &= !(isinf(part->bound) && part->bound > 0);
-        write_series(p, f, labels_of(p, f, m, histogram ? "_bucket" : "", part->bound), part->value, t);
+        write_series(p, f, labels_of(p, f, m, histogram ? "_bucket" : "", part->bound), part->value,
+                     t);
     }
     if (lacks_infinite)
         write_series(p, f, labels_of(p, f, m, "_bucket", INFINITY), m->count, t);
@@ -135,7 +141,9 @@ static bool send_page(struct push *p, struct str text, struct err *err)
     bool ok;
     for (int repeats = 0;; repeats++) {
         ok = ctl_http(c, "POST", c->f.p.server, c->f.p.write_path, buf_view(&packed),
-                      p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2) : STR("application/x-protobuf"), &answer);
+                      p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
+                            : STR("application/x-protobuf"),
+                      &answer);
         if (!ok || (answer.status / 100 != 5 && answer.status != 429) || repeats == REPEATS_MAX)
             break;
         (void)poll(NULL, 0, 1000 << repeats < PAUSE_MS_MAX ? 1000 << repeats : PAUSE_MS_MAX);
@@ -143,8 +151,9 @@ static bool send_page(struct push *p, struct str text, struct err *err)
     buf_deinit(&packed);
     if (!ok)
         return err_copy(err, &c->err);
-    return answer.status / 100 == 2 || err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d: %.*s", answer.status,
-                                               STR_ARG(str_trim(answer.body)));
+    return answer.status / 100 == 2 ||
+           err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d: %.*s", answer.status,
+                   STR_ARG(str_trim(answer.body)));
 }
 
 static bool push_file(struct push *p, struct str path)
@@ -164,7 +173,8 @@ static bool push_file(struct push *p, struct str path)
     else if (standard_input)
         buf_c(&c->out, "  SUCCESS: metrics pushed to remote write.\n");
     else
-        buf_printf(&c->out, "  SUCCESS: metrics file %.*s pushed to remote write.\n", STR_ARG(path));
+        buf_printf(&c->out, "  SUCCESS: metrics file %.*s pushed to remote write.\n",
+                   STR_ARG(path));
     return ok;
 }
 
@@ -180,18 +190,23 @@ static void add_header(struct ctl *c, const char *text)
 int promtool_push_metrics(struct ctl *c)
 {
     static const struct str standard_input = STR_INIT("-");
-    struct push p = { .ctl = c, .v2 = str_eq(c->f.p.message, STR(REMOTE_WRITE_V2)), .now = clock_wall_ms() };
+    struct push p = { .ctl = c,
+                      .v2 = str_eq(c->f.p.message, STR(REMOTE_WRITE_V2)),
+                      .now = clock_wall_ms() };
     struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
     bool ok = true;
     if (!p.v2 && !str_eq(c->f.p.message, STR(REMOTE_WRITE_V1))) {
-        promtool_complain(c, "  FAILED: invalid protobuf message \"%.*s\", must be " REMOTE_WRITE_V1 " or " REMOTE_WRITE_V2 "\n",
+        promtool_complain(c,
+                          "  FAILED: invalid protobuf message \"%.*s\", must be " REMOTE_WRITE_V1
+                          " or " REMOTE_WRITE_V2 "\n",
                           STR_ARG(c->f.p.message));
         return 1;
     }
     if (!ctl_split_pairs(c, c->f.labels, &p.extra))
         return ctl_fail(c);
     add_header(c, "Content-Encoding=snappy");
-    add_header(c, p.v2 ? "X-Prometheus-Remote-Write-Version=2.0.0" : "X-Prometheus-Remote-Write-Version=0.1.0");
+    add_header(c, p.v2 ? "X-Prometheus-Remote-Write-Version=2.0.0"
+                       : "X-Prometheus-Remote-Write-Version=0.1.0");
     c->f.timeout_ns = c->f.p.wait_ns;
     for (size_t i = 0; i < files.n; i++)
         ok &= push_file(&p, files.v[i]);

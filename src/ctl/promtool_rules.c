@@ -34,12 +34,14 @@ static void write_duplicates(struct buf *out, const struct named_rule *v, size_t
     for (size_t i = 0; i < n; i++) {
         buf_printf(out, "Metric: %.*s\nLabel(s):\n", STR_ARG(v[i].name));
         for (size_t k = 0; k < v[i].labels.n; k++)
-            buf_printf(out, "\t%.*s: %.*s\n", STR_ARG(v[i].labels.v[k].name), STR_ARG(v[i].labels.v[k].value));
+            buf_printf(out, "\t%.*s: %.*s\n", STR_ARG(v[i].labels.v[k].name),
+                       STR_ARG(v[i].labels.v[k].value));
     }
     buf_c(out, "Might cause inconsistency while recording expressions");
 }
 
-static void lint(struct ctl *c, struct rule_file *f, bool duplicates, struct promtool_verdict *verdict)
+static void lint(struct ctl *c, struct rule_file *f, bool duplicates,
+                 struct promtool_verdict *verdict)
 {
     size_t rules = 0, n = 0;
     for (size_t i = 0; i < f->groups_count; i++)
@@ -62,9 +64,11 @@ static void lint(struct ctl *c, struct rule_file *f, bool duplicates, struct pro
     verdict->failed = true;
 }
 
-static void check_text(struct ctl *c, struct str text, struct str prefix, bool duplicates, struct promtool_verdict *verdict)
+static void check_text(struct ctl *c, struct str text, struct str prefix, bool duplicates,
+                       struct promtool_verdict *verdict)
 {
-    const struct rule_file_options options = { .features = c->promql_features, .ignores_unknown = c->f.p.ignore_unknown };
+    const struct rule_file_options options = { .features = c->promql_features,
+                                               .ignores_unknown = c->f.p.ignore_unknown };
     struct rule_file f;
     bool ok = rule_file_parse(&f, text, &options);
     if (f.doc.goes_on)
@@ -81,14 +85,16 @@ static void check_text(struct ctl *c, struct str text, struct str prefix, bool d
     rule_file_deinit(&f);
 }
 
-void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates, struct promtool_verdict *verdict)
+void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates,
+                               struct promtool_verdict *verdict)
 {
     for (size_t i = 0; i < files.n; i++) {
         struct str text;
         struct err err = { 0 };
         buf_printf(&c->out, "Checking %.*s\n", STR_ARG(files.v[i]));
         if (ctl_read_file(c, files.v[i], &text, &err)) {
-            check_text(c, text, arena_printf(c->arena, "%.*s: ", STR_ARG(files.v[i])), duplicates, verdict);
+            check_text(c, text, arena_printf(c->arena, "%.*s: ", STR_ARG(files.v[i])), duplicates,
+                       verdict);
         } else {
             promtool_complain(c, "  FAILED:\n%.*s: %s\n", STR_ARG(files.v[i]), err.text);
             verdict->failed = verdict->errors = true;

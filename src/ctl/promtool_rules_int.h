@@ -17,7 +17,8 @@ struct promtool_verdict {
 };
 int promtool_code(const struct ctl *c, const struct promtool_verdict *verdict); /* exit code */
 /* Says what is wrong with each file, and adds to the verdict. */
-void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates, struct promtool_verdict *verdict);
+void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates,
+                               struct promtool_verdict *verdict);
 
 /* ---- targets (promtool_targets.c) ---- */
 
@@ -25,8 +26,10 @@ struct config;
 struct scrape_config;
 struct alertmanager_config;
 /* What static_configs and the files of file_sd_configs name can be targets of the job. */
-MUST_CHECK bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err);
+MUST_CHECK bool promtool_check_targets(struct ctl *c, const struct scrape_config *job,
+                                       struct err *err);
 /* The same of an Alertmanager section. */
-MUST_CHECK bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am, struct err *err);
+MUST_CHECK bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
+                                             struct err *err);
 
 #endif

@@ -23,7 +23,9 @@ static struct target_group group_of(struct arena *a, const struct static_config 
         *address = (struct label){ STR("__address__"), s->targets.v[i] };
         targets[i] = (struct labels){ address, s->targets.v[i].n > 0 };
     }
-    return (struct target_group){ .labels = s->labels, .targets = targets, .targets_count = s->targets.n };
+    return (struct target_group){ .labels = s->labels,
+                                  .targets = targets,
+                                  .targets_count = s->targets.n };
 }
 
 /* Who is to be asked whether a target can be one. */
@@ -32,8 +34,8 @@ struct consumer {
     const struct alertmanager_config *alertmanager;
 };
 
-static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *am, struct labels target, struct labels group,
-                               struct err *err)
+static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *am,
+                               struct labels target, struct labels group, struct err *err)
 {
     struct label *v = arena_alloc_array(c->arena, target.n + group.n + 1, sizeof *v);
     size_t n = 0;
@@ -47,20 +49,23 @@ static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *
            target_address_check(labels_get(labels, STR("__address__")), err);
 }
 
-static bool check_job_target(struct ctl *c, const struct scrape_config *job, const struct target_group *group, size_t i,
-                             struct err *err)
+static bool check_job_target(struct ctl *c, const struct scrape_config *job,
+                             const struct target_group *group, size_t i, struct err *err)
 {
     struct labels labels;
     bool dropped;
-    return target_labels(job, target_discovered(job, group, i, c->arena), c->arena, &labels, &dropped, err);
+    return target_labels(job, target_discovered(job, group, i, c->arena), c->arena, &labels,
+                         &dropped, err);
 }
 
-static bool check_groups(struct ctl *c, struct consumer who, const struct static_config *v, size_t n, struct err *err)
+static bool check_groups(struct ctl *c, struct consumer who, const struct static_config *v,
+                         size_t n, struct err *err)
 {
     for (size_t i = 0; i < n; i++) {
         const struct target_group group = group_of(c->arena, &v[i]);
         for (size_t k = 0; k < group.targets_count; k++) {
-            if (who.alertmanager && !check_alertmanager(c, who.alertmanager, group.targets[k], group.labels, err))
+            if (who.alertmanager &&
+                !check_alertmanager(c, who.alertmanager, group.targets[k], group.labels, err))
                 return false;
             if (who.job && !check_job_target(c, who.job, &group, k, err))
                 return err_wrap(err, "instance %zu in group %zu", k, i);
@@ -75,25 +80,30 @@ static bool read_list(struct ctl *c, struct str path, struct target_list *out, s
     bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
     bool ok = fs_read_file(fs_posix(), path, FILE_BYTES_MAX, &text, err);
     struct str kept = arena_str_take(c->arena, &text);
-    return ok && (json ? target_list_read_json(c->arena, kept, out, err) : target_list_read_yaml(c->arena, kept, out, err));
+    return ok && (json ? target_list_read_json(c->arena, kept, out, err)
+                       : target_list_read_yaml(c->arena, kept, out, err));
 }
 
 /* The files of a pattern. `where` is for the warning that there are none. */
-static bool check_lists(struct ctl *c, struct str pattern, struct consumer who, const char *where, struct err *err)
+static bool check_lists(struct ctl *c, struct str pattern, struct consumer who, const char *where,
+                        struct err *err)
 {
     struct promtool_files files = { 0 };
     bool ok = promtool_glob(c, pattern, &files, err);
     if (ok && files.n == 0)
-        buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n", bind_quote(pattern).text, where);
+        buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n",
+                   bind_quote(pattern).text, where);
     for (size_t i = 0; ok && i < files.n; i++) {
         struct target_list list = { 0 };
-        ok = read_list(c, files.v[i], &list, err) || err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
+        ok = read_list(c, files.v[i], &list, err) ||
+             err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
         ok = ok && check_groups(c, who, list.v, list.n, err);
     }
     return ok;
 }
 
-static bool check_named(struct ctl *c, const struct discovery_configs *d, struct consumer who, const char *where, struct err *err)
+static bool check_named(struct ctl *c, const struct discovery_configs *d, struct consumer who,
+                        const char *where, struct err *err)
 {
     struct str_list lists = discovery_configs_lists(d, c->arena);
     for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
@@ -108,9 +118,11 @@ bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, stru
     return check_named(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
 }
 
-bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am, struct err *err)
+bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
+                                  struct err *err)
 {
-    return check_named(c, &am->discovery, (struct consumer){ .alertmanager = am }, "alertmanager config", err);
+    return check_named(c, &am->discovery, (struct consumer){ .alertmanager = am },
+                       "alertmanager config", err);
 }
 
 /* ---- what is found ---- */
@@ -147,9 +159,15 @@ static bool only_statics(const struct discovery_configs *d)
 static const struct target_set *find_targets(struct ctl *c, const struct scrape_config *job)
 {
     struct search s = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
-    const struct discovery_options options = { .loop = s.loop, .fs = fs_posix(), .user_agent = STR("Prometheus/3.14.0"),
-                                               .purpose = "scrape", .settle_ms = 100, .updated = updated, .arg = &s };
-    const struct discovery_consumer consumer = { .name = job->job_name, .configs = &job->discovery };
+    const struct discovery_options options = { .loop = s.loop,
+                                               .fs = fs_posix(),
+                                               .user_agent = STR("Prometheus/3.14.0"),
+                                               .purpose = "scrape",
+                                               .settle_ms = 100,
+                                               .updated = updated,
+                                               .arg = &s };
+    const struct discovery_consumer consumer = { .name = job->job_name,
+                                                 .configs = &job->discovery };
     struct loop_timer timer = { .fire = give_up, .arg = s.loop };
     struct discovery *d = discovery_new(&options);
     loop_timer_in(s.loop, &timer, c->f.p.wait_ns / 1000000);
@@ -177,7 +195,8 @@ static void write_labels(struct buf *out, const char *key, struct labels ls)
     buf_c(out, ls.n ? "\n    }" : "}");
 }
 
-static void write_target(struct ctl *c, const struct scrape_config *job, const struct target_group *group, size_t i, bool first)
+static void write_target(struct ctl *c, const struct scrape_config *job,
+                         const struct target_group *group, size_t i, bool first)
 {
     struct labels discovered = target_discovered(job, group, i, c->arena), labels = { 0 };
     struct err err = { 0 };
@@ -207,11 +226,14 @@ static int show_targets(struct ctl *c, const struct scrape_config *job)
 int promtool_check_sd(struct ctl *c)
 {
     struct err err = { 0 };
-    const struct config_options options = { .path = c->f.config_file, .fs = fs_posix(), .tsdb_path_given = true };
+    const struct config_options options = { .path = c->f.config_file,
+                                            .fs = fs_posix(),
+                                            .tsdb_path_given = true };
     struct config *config = ctl_load_config_file(c, options, NULL, &err);
     int code = 1;
     if (!config) {
-        promtool_complain(c, "Cannot load config parsing YAML file %.*s: %s\n", STR_ARG(c->f.config_file), err.text);
+        promtool_complain(c, "Cannot load config parsing YAML file %.*s: %s\n",
+                          STR_ARG(c->f.config_file), err.text);
         return 1;
     }
     const struct prometheus_config *p = &config->prometheus;

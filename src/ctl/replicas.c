@@ -26,8 +26,11 @@ struct view {
 static bool read_item(struct view *v, struct item *out)
 {
     const struct ctl_member members[] = {
-        { v->key_name, .text = &out->key },         { "status.state", .text = &out->state },
-        { "labels.alertname", .text = &out->name }, { "comment", .text = &out->name },       { 0 },
+        { v->key_name, .text = &out->key },
+        { "status.state", .text = &out->state },
+        { "labels.alertname", .text = &out->name },
+        { "comment", .text = &out->name },
+        { 0 },
     };
     return ctl_read_json(v->c->arena, out->raw, members, &v->c->err);
 }
@@ -67,12 +70,14 @@ static void compare(struct view *v, const struct item *same, size_t n)
         if (v->answered[i] && !here && !str_eq(same[0].state, STR("expired")))
             buf_printf(&text, "%snot at %.*s", text.n ? ", " : "", STR_ARG(v->urls[i]));
         else if (here && states_differ)
-            buf_printf(&text, "%s%.*s at %.*s", text.n ? ", " : "", STR_ARG(same[k].state), STR_ARG(v->urls[i]));
+            buf_printf(&text, "%s%.*s at %.*s", text.n ? ", " : "", STR_ARG(same[k].state),
+                       STR_ARG(v->urls[i]));
         k += here;
     }
     if (text.n && v->differences++ < DIFFERENCES_MAX)
-        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ: %.*s %.*s: %.*s", STR_ARG(same[0].key), STR_ARG(same[0].name),
-                                    STR_ARG(buf_view(&text))));
+        ctl_warn(v->c,
+                 arena_printf(v->c->arena, "replicas differ: %.*s %.*s: %.*s", STR_ARG(same[0].key),
+                              STR_ARG(same[0].name), STR_ARG(buf_view(&text))));
     buf_deinit(&text);
 }
 
@@ -91,7 +96,8 @@ static struct str merge(struct view *v)
     }
     buf_byte(&out, ']');
     if (v->differences > DIFFERENCES_MAX)
-        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ in %zu more", v->differences - DIFFERENCES_MAX));
+        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ in %zu more",
+                                    v->differences - DIFFERENCES_MAX));
     return arena_str_take(v->c->arena, &out);
 }
 
@@ -99,7 +105,8 @@ static struct str merge(struct view *v)
 static bool ask(struct view *v, struct str path, const char *shown, const char *operation)
 {
     struct ctl *c = v->c;
-    struct ctl_request **asked = arena_alloc_array(c->arena, v->replicas_count, sizeof(struct ctl_request *));
+    struct ctl_request **asked =
+        arena_alloc_array(c->arena, v->replicas_count, sizeof(struct ctl_request *));
     bool any = false;
     ctl_client_hurry(c, ANSWER_MS);
     for (size_t i = 0; i < v->replicas_count; i++) {
@@ -110,12 +117,14 @@ static bool ask(struct view *v, struct str path, const char *shown, const char *
         while (!asked[i]->done)
             ctl_api_wait(c);
         struct err err = asked[i]->err;
-        v->answered[i] = asked[i]->ok && ctl_answer_ok(&asked[i]->answer, "GET", path, shown, operation, &err);
+        v->answered[i] =
+            asked[i]->ok && ctl_answer_ok(&asked[i]->answer, "GET", path, shown, operation, &err);
         if (v->answered[i] && !any)
             ctl_use_server(c, i); /* for what the verb asks next */
         any = any || v->answered[i];
         if (!v->answered[i]) {
-            ctl_warn(c, arena_printf(c->arena, "no answer from %.*s: %s", STR_ARG(v->urls[i]), err.text));
+            ctl_warn(c, arena_printf(c->arena, "no answer from %.*s: %s", STR_ARG(v->urls[i]),
+                                     err.text));
             c->err = err;
         } else if (!add_items(v, asked[i]->answer.body, i)) {
             return false;
@@ -124,7 +133,8 @@ static bool ask(struct view *v, struct str path, const char *shown, const char *
     return any;
 }
 
-bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, const char *key, struct str *body)
+bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation,
+                      const char *key, struct str *body)
 {
     if (!ctl_connect(c))
         return false;

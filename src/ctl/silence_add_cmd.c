@@ -53,7 +53,9 @@ void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go
     if (n == 0 && !later)
         ctl_warn(c, STR("the silence mutes no alert now"));
     else
-        fprintf(stderr, "%s: %s %zu %s now\n", c->name, later ? "begins later; its matchers hold for" : "mutes", n, n == 1 ? "alert" : "alerts");
+        fprintf(stderr, "%s: %s %zu %s now\n", c->name,
+                later ? "begins later; its matchers hold for" : "mutes", n,
+                n == 1 ? "alert" : "alerts");
 }
 
 /* Returns the alert whose fingerprint begins with --alert. Returns NULL and sets c->err unless exactly one does. */
@@ -63,7 +65,8 @@ static struct shown_alert *find_one_alert(struct ctl *c)
     struct str body, wanted = c->f.fingerprint;
     size_t n, matches = 0;
     if (c->f.matchers.n) {
-        err_set(&c->err, ERR_INVALID, "--alert stands for the labels of that alert: matchers beside it are not taken");
+        err_set(&c->err, ERR_INVALID,
+                "--alert stands for the labels of that alert: matchers beside it are not taken");
         return NULL;
     }
     if (!get_muted(c, &(struct matchers){ .n = 0 }, &body) || !alerts_read(c, body, &alerts, &n))
@@ -77,9 +80,11 @@ static struct shown_alert *find_one_alert(struct ctl *c)
     }
 
     if (matches > 1)
-        err_set(&c->err, ERR_INVALID, "--alert: the fingerprints of several alerts begin with '%.*s'", STR_ARG(wanted));
+        err_set(&c->err, ERR_INVALID,
+                "--alert: the fingerprints of several alerts begin with '%.*s'", STR_ARG(wanted));
     else if (matches == 0)
-        err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'", STR_ARG(wanted));
+        err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'",
+                STR_ARG(wanted));
     return matches == 1 ? found : NULL;
 }
 
@@ -91,7 +96,8 @@ static bool read_wanted_alerts(struct ctl *c, struct matchers *out)
             *out = alerts_matchers(c, alert);
         return alert != NULL;
     }
-    return ctl_parse_matchers(c, ctl_matcher_texts(c), out) && (out->n > 0 || err_set(&c->err, ERR_INVALID, "no matchers specified"));
+    return ctl_parse_matchers(c, ctl_matcher_texts(c), out) &&
+           (out->n > 0 || err_set(&c->err, ERR_INVALID, "no matchers specified"));
 }
 
 static bool send(struct ctl *c, const struct new_silence *s)
@@ -134,7 +140,10 @@ int ctl_silence_add(struct ctl *c)
     } else {
         if (ok && c->f.require_comment && s.comment.n == 0)
             ok = err_set(&c->err, ERR_INVALID, "comment required by config");
-        ok = ok && ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs", &s.annotations) && send(c, &s);
+        ok = ok &&
+             ctl_parse_pairs(c, c->f.annotations,
+                             "annotations must be specified as key=value pairs", &s.annotations) &&
+             send(c, &s);
     }
     matchers_deinit(&s.matchers);
     return ok ? 0 : ctl_fail(c);
@@ -151,7 +160,8 @@ static bool select_alerts(struct ctl *c, struct shown_alert **alerts, size_t *co
 
     struct matchers matchers = { .n = 0 };
     struct str body;
-    bool ok = read_wanted_alerts(c, &matchers) && get_muted(c, &matchers, &body) && alerts_read(c, body, alerts, count);
+    bool ok = read_wanted_alerts(c, &matchers) && get_muted(c, &matchers, &body) &&
+              alerts_read(c, body, alerts, count);
     matchers_deinit(&matchers);
     return ok && (*count > 0 || err_set(&c->err, ERR_NOT_FOUND, "no firing alert matches"));
 }
@@ -172,14 +182,19 @@ static bool post_ack(struct ctl *c, const struct shown_alert *alerts, size_t cou
     jw_object_end(&w);
 
     struct str response, id = STR_EMPTY, covered = STR_EMPTY, expires = STR_EMPTY;
-    const struct ctl_member members[] = { { "id", .text = &id }, { "alerts", .raw = &covered }, { "expiresAt", .text = &expires }, { 0 } };
-    if (!ctl_api_ok(c, "POST", STR("/tocsin/acks"), arena_str_take(c->arena, &body), "/tocsin/acks", "postAcks", &response) ||
+    const struct ctl_member members[] = { { "id", .text = &id },
+                                          { "alerts", .raw = &covered },
+                                          { "expiresAt", .text = &expires },
+                                          { 0 } };
+    if (!ctl_api_ok(c, "POST", STR("/tocsin/acks"), arena_str_take(c->arena, &body), "/tocsin/acks",
+                    "postAcks", &response) ||
         !ctl_read_json(c->arena, response, members, &c->err))
         return false;
 
     buf_printf(&c->out, "%.*s\n", STR_ARG(id));
     if (isatty(2) || c->f.verbose)
-        fprintf(stderr, "%s: acknowledged %.*s of %zu selected alerts until %.*s\n", c->name, STR_ARG(covered), count, STR_ARG(expires));
+        fprintf(stderr, "%s: acknowledged %.*s of %zu selected alerts until %.*s\n", c->name,
+                STR_ARG(covered), count, STR_ARG(expires));
     return true;
 }
 
@@ -189,6 +204,7 @@ int ctl_alert_ack(struct ctl *c)
     size_t count = 0;
     bool ok = select_alerts(c, &alerts, &count);
     for (size_t done = 0; ok && done < count; done += ACK_ALERTS_MAX)
-        ok = post_ack(c, alerts + done, count - done < ACK_ALERTS_MAX ? count - done : ACK_ALERTS_MAX);
+        ok = post_ack(c, alerts + done,
+                      count - done < ACK_ALERTS_MAX ? count - done : ACK_ALERTS_MAX);
     return ok ? 0 : ctl_fail(c);
 }

@@ -30,8 +30,11 @@ static bool read_matchers(struct ctl *c, struct shown_silence *s)
         ARENA_RESERVE(c->arena, s->matchers.v, capacity, s->matchers.n + 1);
         struct matcher *m = &s->matchers.v[s->matchers.n++];
         bool regex = false, equal = true;
-        ctl_read_object(&r, (struct ctl_member[]){ { "name", .text = &m->name }, { "value", .text = &m->value },
-                                                   { "isRegex", .flag = &regex }, { "isEqual", .flag = &equal }, { 0 } });
+        ctl_read_object(&r, (struct ctl_member[]){ { "name", .text = &m->name },
+                                                   { "value", .text = &m->value },
+                                                   { "isRegex", .flag = &regex },
+                                                   { "isEqual", .flag = &equal },
+                                                   { 0 } });
         m->op = regex ? (equal ? MATCH_RE : MATCH_NRE) : (equal ? MATCH_EQ : MATCH_NE);
     }
     return jr_finish(&r, &c->err);
@@ -40,9 +43,15 @@ static bool read_matchers(struct ctl *c, struct shown_silence *s)
 static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *s)
 {
     const struct ctl_member members[] = {
-        { "id", .text = &s->id },              { "createdBy", .text = &s->created_by }, { "comment", .text = &s->comment },
-        { "startsAt", .time = &s->starts_at }, { "endsAt", .time = &s->ends_at },       { "updatedAt", .time = &s->updated_at },
-        { "status.state", .text = &s->state }, { "matchers", .raw = &s->matchers_raw }, { "annotations", .raw = &s->annotations_raw },
+        { "id", .text = &s->id },
+        { "createdBy", .text = &s->created_by },
+        { "comment", .text = &s->comment },
+        { "startsAt", .time = &s->starts_at },
+        { "endsAt", .time = &s->ends_at },
+        { "updatedAt", .time = &s->updated_at },
+        { "status.state", .text = &s->state },
+        { "matchers", .raw = &s->matchers_raw },
+        { "annotations", .raw = &s->annotations_raw },
         { 0 },
     };
     *s = (struct shown_silence){ .raw = raw, .matchers_raw = STR("[]") };
@@ -72,7 +81,8 @@ static bool read_silences(struct ctl *c, struct str body, struct shown_silence *
 /* ---- printing ---- */
 
 /* On a terminal an alert's name stands bare, as it is typed: little more has room there. */
-static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s, bool braces)
+static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s,
+                          bool braces)
 {
     struct buf b = { 0 };
     if (braces)
@@ -81,7 +91,8 @@ static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown
         if (i)
             buf_byte(&b, braces ? ',' : ' ');
         const struct matcher *m = &s->matchers.v[i];
-        if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) && ctl_terminal_columns(c))
+        if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) &&
+            ctl_terminal_columns(c))
             buf_str(&b, m->value);
         else
             matcher_write(&b, m);
@@ -106,8 +117,12 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
     static const struct {
         const char *text;
         enum width from;
-    } heads[] = { { "ID", WIDTH_TIGHT },      { "Matchers", WIDTH_TIGHT },      { "Starts At", WIDTH_EXTENDED },
-                  { "Ends At", WIDTH_TIGHT }, { "Updated At", WIDTH_EXTENDED }, { "Created By", WIDTH_SIMPLE },
+    } heads[] = { { "ID", WIDTH_TIGHT },
+                  { "Matchers", WIDTH_TIGHT },
+                  { "Starts At", WIDTH_EXTENDED },
+                  { "Ends At", WIDTH_TIGHT },
+                  { "Updated At", WIDTH_EXTENDED },
+                  { "Created By", WIDTH_SIMPLE },
                   { "Comment", WIDTH_TIGHT } };
     static const size_t columns[] = { [WIDTH_TIGHT] = 4, [WIDTH_SIMPLE] = 5, [WIDTH_EXTENDED] = 7 };
     bool wide = width == WIDTH_EXTENDED;
@@ -128,7 +143,8 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
             ctl_table_cell(&t, v[i].created_by);
         ctl_table_cell(&t, v[i].comment);
     }
-    if (!ctl_terminal_columns(c) || ctl_table_fit(&t, 1, ctl_terminal_columns(c)) || width == WIDTH_TIGHT)
+    if (!ctl_terminal_columns(c) || ctl_table_fit(&t, 1, ctl_terminal_columns(c)) ||
+        width == WIDTH_TIGHT)
         ctl_table_write(&t, &c->out);
     else
         print_table(c, v, n, WIDTH_TIGHT);
@@ -185,7 +201,8 @@ int ctl_silence_query(struct ctl *c)
     struct str path = arena_str_take(c->arena, &q), body;
     struct shown_silence *v;
     size_t n, kept = 0;
-    if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) || !read_silences(c, body, &v, &n))
+    if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) ||
+        !read_silences(c, body, &v, &n))
         return ctl_fail(c);
     struct wire_time now = clock_wall();
     for (size_t i = 0; i < n; i++)
@@ -197,7 +214,8 @@ int ctl_silence_query(struct ctl *c)
 
 /* ---- shared with silence add ---- */
 
-bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end, bool duration_given)
+bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
+                       bool duration_given)
 {
     int64_t ms;
     if (c->f.start.n && !ctl_parse_time(c->f.start, start, &c->err))
@@ -216,7 +234,8 @@ bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end
 
 static bool read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err)
 {
-    return ctl_read_json(c->arena, answer, (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
+    return ctl_read_json(c->arena, answer,
+                         (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
 }
 
 bool silence_post(struct ctl *c, struct str body, struct str *id)
@@ -242,8 +261,8 @@ int ctl_silence_expire(struct ctl *c)
     if (c->f.ids.n == 0)
         return ctl_refuse(c, "no silence IDs specified");
     for (size_t i = 0; i < c->f.ids.n; i++)
-        if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY, "/silence/{silenceID}", "deleteSilence",
-                        &answer))
+        if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY,
+                        "/silence/{silenceID}", "deleteSilence", &answer))
             return ctl_fail(c);
     return 0;
 }
@@ -280,13 +299,15 @@ static struct str silence_json(struct ctl *c, const struct shown_silence *s, enu
 static bool get_silence(struct ctl *c, struct str id, struct shown_silence *s)
 {
     struct str body;
-    return ctl_api_ok(c, "GET", silence_path(c, id), STR_EMPTY, "/silence/{silenceID}", "getSilence", &body) &&
+    return ctl_api_ok(c, "GET", silence_path(c, id), STR_EMPTY, "/silence/{silenceID}",
+                      "getSilence", &body) &&
            read_silence(c, str_trim(body), s);
 }
 
 static bool update_one(struct ctl *c, struct str id, struct shown_silence *s)
 {
-    if (!get_silence(c, id, s) || !silence_read_span(c, &s->starts_at, &s->ends_at, c->f.duration.n > 0))
+    if (!get_silence(c, id, s) ||
+        !silence_read_span(c, &s->starts_at, &s->ends_at, c->f.duration.n > 0))
         return false;
     if (wire_time_cmp(s->starts_at.t, s->ends_at.t) > 0)
         return err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
@@ -377,8 +398,10 @@ static void import_take(struct silence_import *im, struct import_worker *w)
     const struct ctl_request *q = w->request;
     struct err err = q->err;
     struct str id = STR_EMPTY;
-    bool ok = q->ok && ctl_answer_ok(&q->answer, "POST", STR("/silences"), "/silences", "postSilences", &err) &&
-              read_new_id(c, q->answer.body, &id, &err);
+    bool ok =
+        q->ok &&
+        ctl_answer_ok(&q->answer, "POST", STR("/silences"), "/silences", "postSilences", &err) &&
+        read_new_id(c, q->answer.body, &id, &err);
     if (!ok && err.code == ERR_NOT_FOUND && !w->anew) {
         import_send(im, w, false);
         return;
@@ -422,14 +445,18 @@ int ctl_silence_import(struct ctl *c)
     struct json_reader r;
     struct err why = { 0 };
     struct str text, raw;
-    im.workers_count = c->f.workers < 1 ? 1 : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX : (size_t)c->f.workers;
+    im.workers_count = c->f.workers < 1                    ? 1
+                       : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX
+                                                           : (size_t)c->f.workers;
     im.workers = arena_alloc_array(c->arena, im.workers_count, sizeof *im.workers);
-    if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text, &c->err))
+    if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text,
+                       &c->err))
         return ctl_fail(c);
 
     json_reader_init(&r, text, c->arena);
     enum jr_type first = jr_peek(&r);
-    if (first != JR_ARRAY && !r.failed && first != JR_NONE) /* Go's json.Decoder words for what cannot begin an array */
+    if (first != JR_ARRAY && !r.failed &&
+        first != JR_NONE) /* Go's json.Decoder words for what cannot begin an array */
         return ctl_refuse(c, NOT_JSON "not at beginning of value");
     /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
     if (jr_array(&r) && !ctl_connect(c))
@@ -441,5 +468,6 @@ int ctl_silence_import(struct ctl *c)
     import_wait(&im, true);
     if (!jr_finish(&r, &why))
         return ctl_refuse(c, NOT_JSON "%s", why.text);
-    return im.failed ? ctl_refuse(c, "couldn't import %zu out of %zu silences", im.failed, im.total) : 0;
+    return im.failed ? ctl_refuse(c, "couldn't import %zu out of %zu silences", im.failed, im.total)
+                     : 0;
 }

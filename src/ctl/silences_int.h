@@ -5,7 +5,8 @@
 #include "ctl/ctl.h"
 
 /* --start, --end and --duration together; `start` holds the default. */
-MUST_CHECK bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end, bool duration_given);
+MUST_CHECK bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
+                                  bool duration_given);
 /* `body` as the API takes it; *id is the silence's from now on. */
 MUST_CHECK bool silence_post(struct ctl *c, struct str body, struct str *id);
 /* On stderr, how many alerts a silence that was made mutes: to a person, or with --verbose. */

@@ -18,13 +18,18 @@ static bool render(struct ctl *c, struct template_set *set)
             return false;
     if (c->f.template_data.n == 0)
         render_data_sample(c->arena, clock_wall(), &data);
-    else if (!ctl_read_file(c, c->f.template_data, &text, &c->err) || !render_data_from_json(c->arena, text, &data, &c->err))
+    else if (!ctl_read_file(c, c->f.template_data, &text, &c->err) ||
+             !render_data_from_json(c->arena, text, &data, &c->err))
         return false;
 
     struct template_renderer *r = template_renderer_new(set);
     const struct template_hooks hooks = { .route_labels = data.route_labels, .zone = zones_hook };
-    const struct template_run run = { .data = render_data_value(&data), .now = clock_wall(), .hooks = &hooks };
-    bool ok = (str_eq(c->f.template_type, STR("html")) ? template_render_html : template_render_text)(r, &run, c->f.template_text, &c->out, &c->err);
+    const struct template_run run = { .data = render_data_value(&data),
+                                      .now = clock_wall(),
+                                      .hooks = &hooks };
+    bool ok = (str_eq(c->f.template_type, STR("html"))
+                   ? template_render_html
+                   : template_render_text)(r, &run, c->f.template_text, &c->out, &c->err);
     template_renderer_free(r);
     return ok;
 }

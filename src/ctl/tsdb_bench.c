@@ -5,14 +5,14 @@
 #include "ctl/tsdb_int.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
-#include "json/reader.h"
 #include "model/duration.h"
 #include "model/labels.h"
 #include "tsdb/tsdb.h"
+#include "json/reader.h"
 
-#define SCRAPE_MS     15000
-#define BATCH         1000
-#define VALUE_STEP    1000
+#define SCRAPE_MS  15000
+#define BATCH      1000
+#define VALUE_STEP 1000
 
 struct bench {
     struct arena *arena;
@@ -81,21 +81,26 @@ static void stage(struct buf *out, const char *name, double seconds)
 
 int ctl_tsdb_bench_write(struct ctl *c)
 {
-    const struct tsdb_options o = { .fs = fs_posix(), .dir = c->f.out_path, .retention_ms = INT64_C(15) * 86400000, .seed = 1 };
+    const struct tsdb_options o = {
+        .fs = fs_posix(), .dir = c->f.out_path, .retention_ms = INT64_C(15) * 86400000, .seed = 1
+    };
     const wall_ms now = clock_wall_ms();
     struct bench b = { .arena = c->arena };
     struct tsdb *db;
     struct str text;
     if (c->f.tsdb_args.n == 0)
         return ctl_refuse(c, "required argument 'file' not provided");
-    if (!ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err) || !read_metrics(&b, text, (size_t)c->f.metrics_count, &c->err) ||
-        (fs_exists(o.fs, o.dir) && !fs_remove_tree(o.fs, o.dir, &c->err)) || !tsdb_open(&o, now, &db, &c->err))
+    if (!ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err) ||
+        !read_metrics(&b, text, (size_t)c->f.metrics_count, &c->err) ||
+        (fs_exists(o.fs, o.dir) && !fs_remove_tree(o.fs, o.dir, &c->err)) ||
+        !tsdb_open(&o, now, &db, &c->err))
         return ctl_fail(c);
 
     buf_c(&c->out, ">> start stage=ingestScrapes\n");
     struct stopwatch watch = stopwatch_start();
     for (size_t i = 0; i < (size_t)c->f.scrapes_count; i++) {
-        if (!scrape(&b, tsdb_storage(db), (int64_t)(i + 1) * SCRAPE_MS, (double)(i * VALUE_STEP), &c->err)) {
+        if (!scrape(&b, tsdb_storage(db), (int64_t)(i + 1) * SCRAPE_MS, (double)(i * VALUE_STEP),
+                    &c->err)) {
             tsdb_close(db);
             return ctl_fail(c);
         }
@@ -104,8 +109,8 @@ int ctl_tsdb_bench_write(struct ctl *c)
     }
     double took = stopwatch_seconds(watch);
     stage(&c->out, "ingestScrapes", took);
-    buf_printf(&c->out, " > total samples: %llu\n > samples/sec: %.0f\n", (unsigned long long)b.samples,
-               (double)b.samples / (took > 0 ? took : 1));
+    buf_printf(&c->out, " > total samples: %llu\n > samples/sec: %.0f\n",
+               (unsigned long long)b.samples, (double)b.samples / (took > 0 ? took : 1));
 
     buf_c(&c->out, ">> start stage=stopStorage\n");
     watch = stopwatch_start();

@@ -36,7 +36,8 @@ static void write_time(struct buf *b, int64_t ms, bool human)
         return;
     }
     civil_from_unix(ms / 1000, 0, 0, &c);
-    buf_printf(b, "%04lld-%02d-%02d %02d:%02d:%02d +0000 UTC", (long long)c.year, c.month, c.day, c.hour, c.minute, c.second);
+    buf_printf(b, "%04lld-%02d-%02d %02d:%02d:%02d +0000 UTC", (long long)c.year, c.month, c.day,
+               c.hour, c.minute, c.second);
 }
 
 static void add_row(struct ctl_table *t, const struct tsdb_block_info *i, bool human)
@@ -56,8 +57,9 @@ static void add_row(struct ctl_table *t, const struct tsdb_block_info *i, bool h
 
 static void write_blocks(struct ctl *c, const struct tsdb_block_info *v, size_t n, bool header)
 {
-    static const char *const names[COLUMNS] = { "BLOCK ULID", "MIN TIME",   "MAX TIME",   "DURATION",
-                                                "NUM SAMPLES", "NUM CHUNKS", "NUM SERIES", "SIZE" };
+    static const char *const names[COLUMNS] = { "BLOCK ULID", "MIN TIME",    "MAX TIME",
+                                                "DURATION",   "NUM SAMPLES", "NUM CHUNKS",
+                                                "NUM SERIES", "SIZE" };
     struct ctl_table t;
     ctl_table_init(&t, c->arena, COLUMNS);
     for (size_t k = 0; header && k < COLUMNS; k++)
@@ -79,7 +81,8 @@ int ctl_tsdb_list(struct ctl *c)
 
 /* ---- analyze ---- */
 
-static void write_counts(struct buf *out, const char *title, const struct storage_count *v, size_t n)
+static void write_counts(struct buf *out, const char *title, const struct storage_count *v,
+                         size_t n)
 {
     buf_printf(out, "\n%s:\n", title);
     for (size_t i = 0; i < n; i++)
@@ -129,7 +132,8 @@ static void write_distribution(struct buf *out, const char *title, struct tsdb_s
 
 static void write_compaction(struct buf *out, struct tsdb_analysis *x)
 {
-    static const char *const kinds[] = { "float chunk", "float histogram chunk", "histogram chunk" };
+    static const char *const kinds[] = { "float chunk", "float histogram chunk",
+                                         "histogram chunk" };
     struct buf title = { 0 };
     buf_c(out, "\nCompaction analysis:\n\n");
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++) {
@@ -154,11 +158,16 @@ static void write_analysis(struct buf *out, const struct ctl_flags *o, struct ts
     buf_printf(out, "Label names: %zu\n", x->names);
     if (o->match.n)
         buf_printf(out, "Matched series: %zu\n", x->matched);
-    buf_printf(out, "Postings (unique label pairs): %zu\nPostings entries (total label pairs): %zu\n", x->pairs, x->entries);
-    write_counts(out, "Label pairs most involved in churning", x->churn_pairs, x->churn_pairs_count);
-    write_counts(out, "Label names most involved in churning", x->churn_names, x->churn_names_count);
+    buf_printf(out,
+               "Postings (unique label pairs): %zu\nPostings entries (total label pairs): %zu\n",
+               x->pairs, x->entries);
+    write_counts(out, "Label pairs most involved in churning", x->churn_pairs,
+                 x->churn_pairs_count);
+    write_counts(out, "Label names most involved in churning", x->churn_names,
+                 x->churn_names_count);
     write_counts(out, "Most common label pairs", x->common_pairs, x->common_pairs_count);
-    write_counts(out, "Label names with highest cumulative label value length", x->value_lengths, x->value_lengths_count);
+    write_counts(out, "Label names with highest cumulative label value length", x->value_lengths,
+                 x->value_lengths_count);
     write_counts(out, "Highest cardinality labels", x->cardinality, x->cardinality_count);
     write_counts(out, "Highest cardinality metric names", x->metrics, x->metrics_count);
     if (o->extended)
@@ -168,12 +177,14 @@ static void write_analysis(struct buf *out, const struct ctl_flags *o, struct ts
 int ctl_tsdb_analyze(struct ctl *c)
 {
     const struct ctl_flags *f = &c->f;
-    const struct str block = f->tsdb_args.n > 1 ? f->tsdb_args.v[1] : STR_EMPTY; /* empty: the last one */
+    const struct str block =
+        f->tsdb_args.n > 1 ? f->tsdb_args.v[1] : STR_EMPTY; /* empty: the last one */
     struct matchers ms = { 0 };
     struct tsdb_analysis x = { 0 };
-    bool ok = (f->match.n == 0 || promql_parse_selector(c->arena, f->match, &ms, &c->err)) &&
-              tsdb_analyze_block(fs_posix(), tsdb_verb_dir(c, 0), block, f->match.n ? &ms : NULL, f->limit > 0 ? (size_t)f->limit : 0,
-                                 f->extended, c->arena, &x, &c->err);
+    bool ok =
+        (f->match.n == 0 || promql_parse_selector(c->arena, f->match, &ms, &c->err)) &&
+        tsdb_analyze_block(fs_posix(), tsdb_verb_dir(c, 0), block, f->match.n ? &ms : NULL,
+                           f->limit > 0 ? (size_t)f->limit : 0, f->extended, c->arena, &x, &c->err);
     if (ok)
         write_analysis(&c->out, f, &x);
     tsdb_analysis_deinit(&x);
@@ -201,7 +212,7 @@ struct import {
     struct rng rng;
     struct arena arena; /* labels of a line */
     int64_t block_ms;
-    wall_ms now; /* of the next block's name */
+    wall_ms now;              /* of the next block's name */
     struct section *sections; /* ordered by block */
     size_t sections_count, sections_capacity;
     const struct section *writing; /* NULL during the first pass */
@@ -311,8 +322,8 @@ static bool line_labels(struct import *im, struct labels *out, struct err *err)
 }
 
 /* Appends the samples of a section's block from the next SAMPLES_A_BATCH lines. */
-static bool append_lines(struct import *im, const struct section *section, struct appender *appender,
-                         struct err *err)
+static bool append_lines(struct import *im, const struct section *section,
+                         struct appender *appender, struct err *err)
 {
     const struct expfmt_parser *p = &im->parser;
 
@@ -389,7 +400,8 @@ static bool custom_labels(struct import *im, struct err *err)
         size_t equal = str_find_byte(text, '=');
         if (equal == STR_NPOS)
             return err_set(err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
-        im->custom[im->custom_count++] = (struct label){ str_of(text.p, equal), str_from(text, equal + 1) };
+        im->custom[im->custom_count++] =
+            (struct label){ str_of(text.p, equal), str_from(text, equal + 1) };
     }
     return true;
 }
@@ -435,7 +447,8 @@ int ctl_tsdb_create_blocks(struct ctl *c)
     bool mapped = file_map_open(&file, fs_posix(), c->f.tsdb_args.v[0], &ignored) && file.map.n > 0;
     struct str text = str_of((const char *)file.map.p, file.map.n);
     bool ok = (mapped || ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err)) &&
-              tsdb_verb_import(c, text, tsdb_verb_dir(c, 1), IMPORT_ALOUD) && tsdb_verb_flush(c, true);
+              tsdb_verb_import(c, text, tsdb_verb_dir(c, 1), IMPORT_ALOUD) &&
+              tsdb_verb_flush(c, true);
     file_map_close(&file);
     return ok ? 0 : ctl_fail(c);
 }

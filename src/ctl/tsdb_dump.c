@@ -4,11 +4,11 @@
 #include "base/num.h"
 #include "ctl/tsdb_int.h"
 #include "io/fs_posix.h"
-#include "json/writer.h"
 #include "model/labels.h"
 #include "promql/promql.h"
 #include "storage/merge.h"
 #include "tsdb/tsdb.h"
+#include "json/writer.h"
 
 #define OUT_BYTES (64u << 10)
 
@@ -131,7 +131,8 @@ static bool write_selected(struct ctl *c, enum dump_format format, struct querie
     struct series_set **sets = arena_alloc_array(c->arena, n, sizeof(struct series_set *));
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++)
-        ok = (selectors.n == 0 || promql_parse_selector(c->arena, selectors.v[i], &ms[i], &c->err)) &&
+        ok = (selectors.n == 0 ||
+              promql_parse_selector(c->arena, selectors.v[i], &ms[i], &c->err)) &&
              querier_select(q, &ms[i], NULL, &sets[i], &c->err);
     ok = ok && write_set(c, format, merge_series_sets(c->arena, sets, n));
     querier_close(q);
@@ -142,14 +143,19 @@ static bool write_selected(struct ctl *c, enum dump_format format, struct querie
 
 static int dump(struct ctl *c, enum dump_format format)
 {
-    const struct tsdb_options o = { .fs = fs_posix(), .dir = tsdb_verb_dir(c, 0), .read_only = true, .no_lock = true, .seed = 1 };
+    const struct tsdb_options o = {
+        .fs = fs_posix(), .dir = tsdb_verb_dir(c, 0), .read_only = true, .no_lock = true, .seed = 1
+    };
     struct tsdb *db;
     struct querier *q;
     if (!fs_exists(o.fs, o.dir))
-        return ctl_refuse(c, "opening the db dir: stat %.*s: no such file or directory", STR_ARG(o.dir));
+        return ctl_refuse(c, "opening the db dir: stat %.*s: no such file or directory",
+                          STR_ARG(o.dir));
     if (!tsdb_open(&o, 0, &db, &c->err))
         return ctl_fail(c);
-    bool ok = storage_querier(tsdb_storage(db), c->arena, c->f.min_time, c->f.max_time, &q, &c->err) && write_selected(c, format, q);
+    bool ok =
+        storage_querier(tsdb_storage(db), c->arena, c->f.min_time, c->f.max_time, &q, &c->err) &&
+        write_selected(c, format, q);
     if (ok && format == DUMP_OPENMETRICS)
         buf_c(&c->out, "# EOF\n");
     tsdb_close(db);

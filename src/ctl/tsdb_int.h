@@ -13,6 +13,7 @@ void tsdb_verb_quote(struct buf *out, struct str s); /* an OpenMetrics label val
 int64_t tsdb_verb_block_length(int64_t asked);
 /* An OpenMetrics text as blocks in `dir`, by --max-block-duration and --label. Aloud: with progress and, unless --quiet, a line each. */
 enum import_voice { IMPORT_ALOUD, IMPORT_SILENTLY };
-MUST_CHECK bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir, enum import_voice voice);
+MUST_CHECK bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir,
+                                 enum import_voice voice);
 
 #endif

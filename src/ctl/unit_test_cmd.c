@@ -62,9 +62,11 @@ static bool **no_results(struct arena *a, const struct rule_file *f)
 }
 
 /* Each pattern's files, relative to the folder of the test. */
-static bool load_files(struct ctl *c, struct str base, struct str_list patterns, struct loaded_files *out, struct err *err)
+static bool load_files(struct ctl *c, struct str base, struct str_list patterns,
+                       struct loaded_files *out, struct err *err)
 {
-    const struct rule_file_options options = { .features = c->promql_features, .ignores_unknown = c->f.p.ignore_unknown };
+    const struct rule_file_options options = { .features = c->promql_features,
+                                               .ignores_unknown = c->f.p.ignore_unknown };
     struct promtool_files files = { 0 };
     for (size_t i = 0; i < patterns.n; i++) {
         size_t before = files.n;
@@ -127,7 +129,8 @@ static bool add_input(struct test *x, struct str text, struct map *by_labels, st
 {
     struct script_line line;
     struct buf key = { 0 };
-    if (!script_line_parse_first(x->arena, text, (size_t)(last_eval(x->t) / x->t->interval_ms) + 1, &line, err))
+    if (!script_line_parse_first(x->arena, text, (size_t)(last_eval(x->t) / x->t->interval_ms) + 1,
+                                 &line, err))
         return false;
     labels_write_prometheus(&key, line.labels);
     struct input *in = map_get(by_labels, buf_view(&key));
@@ -185,9 +188,10 @@ static bool store_until(struct test *x, int64_t t, struct err *err)
             int64_t at = x->t->start_ms + (int64_t)in->at * x->t->interval_ms;
             if (at > t)
                 break;
-            enum append_status s = item->omitted ? APPEND_OK
-                                   : item->h     ? append_histogram(a, &in->ref, &in->line.labels, at, NULL, item->h)
-                                                 : append_sample(a, &in->ref, &in->line.labels, at, item->v);
+            enum append_status s =
+                item->omitted ? APPEND_OK
+                : item->h     ? append_histogram(a, &in->ref, &in->line.labels, at, NULL, item->h)
+                              : append_sample(a, &in->ref, &in->line.labels, at, item->v);
             if (s == APPEND_OK)
                 continue;
             append_rollback(a);
@@ -229,8 +233,8 @@ static bool make_groups(struct test *x, const struct loaded_files *files)
     for (size_t i = 0; ok && i < files->n; i++)
         for (size_t k = 0; ok && k < files->v[i].rules.groups_count; k++) {
             struct err err = { 0 };
-            struct rule_group_spec spec =
-                rule_file_spec(&files->v[i].rules, k, files->v[i].path, x->t->interval_ms, x->arena);
+            struct rule_group_spec spec = rule_file_spec(&files->v[i].rules, k, files->v[i].path,
+                                                         x->t->interval_ms, x->arena);
             spec.features = x->ctl->promql_features;
             struct rule_group *g = rule_group_new(&spec, &err);
             if (g)
@@ -258,8 +262,8 @@ static void take_last_error(void *arg, const struct rule_view *r)
     if (r->last_error.n == 0)
         return;
     go_duration_write(&time, e->at_ms * 1000000);
-    fault(e->test->faults, "    rule: %.*s, time: %.*s, err: %.*s", STR_ARG(r->name), STR_ARG(buf_view(&time)),
-          STR_ARG(r->last_error));
+    fault(e->test->faults, "    rule: %.*s, time: %.*s, err: %.*s", STR_ARG(r->name),
+          STR_ARG(buf_view(&time)), STR_ARG(r->last_error));
     buf_deinit(&time);
     e->n++;
 }
@@ -315,7 +319,8 @@ static void take_firing(void *arg, const struct rule_view *r)
         return;
     for (size_t i = 0; i < r->alerts_count; i++)
         if (r->alerts[i]->state == RULE_FIRING)
-            show_alert(s, labels_copy(s->arena, r->alerts[i]->labels), labels_copy(s->arena, r->alerts[i]->annotations));
+            show_alert(s, labels_copy(s->arena, r->alerts[i]->labels),
+                       labels_copy(s->arena, r->alerts[i]->annotations));
 }
 
 /* With an empty value a label is still one: what is expected is taken as it is written. */
@@ -362,14 +367,18 @@ static void write_alerts(struct buf *out, const struct shown_alerts *s)
 }
 
 /* What only one side has, in the order of both. */
-static void write_difference(struct buf *out, const struct shown_alerts *want, const struct shown_alerts *got)
+static void write_difference(struct buf *out, const struct shown_alerts *want,
+                             const struct shown_alerts *got)
 {
     size_t i = 0, k = 0;
     while (i < want->n || k < got->n) {
         int order = i == want->n ? 1 : k == got->n ? -1 : shown_cmp(&want->v[i], &got->v[k]);
         const struct shown_alert *a = order <= 0 ? &want->v[i] : &got->v[k];
         buf_c(out, order < 0 ? "\n" RED : order > 0 ? "\n" GREEN : "\n");
-        write_alert(out, a, order < 0 ? "          - " : order > 0 ? "          + " : "            ");
+        write_alert(out, a,
+                    order < 0   ? "          - "
+                    : order > 0 ? "          + "
+                                : "            ");
         buf_c(out, order ? NO_COLOR : "");
         i += order <= 0;
         k += order >= 0;
@@ -386,7 +395,8 @@ static bool same_alerts(const struct shown_alerts *a, const struct shown_alerts 
 
 static void check_alerts(struct test *x, const struct test_alerts *t)
 {
-    struct shown_alerts want = { .arena = x->arena }, got = { .arena = x->arena, .name = t->alertname };
+    struct shown_alerts want = { .arena = x->arena },
+                        got = { .arena = x->arena, .name = t->alertname };
     const struct rule_reader reader = { .arg = &got, .rule = take_firing };
     for (size_t i = 0; i < x->groups_count; i++)
         rule_group_read(x->groups[i].group, &reader);
@@ -424,7 +434,8 @@ struct got_sample {
 
 static int got_cmp(const void *a, const void *b)
 {
-    return labels_cmp_prometheus(((const struct got_sample *)a)->labels, ((const struct got_sample *)b)->labels);
+    return labels_cmp_prometheus(((const struct got_sample *)a)->labels,
+                                 ((const struct got_sample *)b)->labels);
 }
 
 static struct str histogram_text(struct arena *a, const struct float_histogram *h)
@@ -437,7 +448,8 @@ static struct str histogram_text(struct arena *a, const struct float_histogram *
     return arena_str_take(a, &b);
 }
 
-static bool ask(struct test *x, struct str text, int64_t t, struct promql_result **r, struct err *err)
+static bool ask(struct test *x, struct str text, int64_t t, struct promql_result **r,
+                struct err *err)
 {
     struct promql_run run = x->world.query;
     struct promql_expr *e = promql_parse(text, run.features, err);
@@ -448,7 +460,8 @@ static bool ask(struct test *x, struct str text, int64_t t, struct promql_result
     return ok;
 }
 
-static bool take_result(struct test *x, const struct promql_result *r, struct got_sample **out, size_t *n, struct err *err)
+static bool take_result(struct test *x, const struct promql_result *r, struct got_sample **out,
+                        size_t *n, struct err *err)
 {
     struct got_sample *v = arena_alloc_array(x->arena, r->n + 1, sizeof *v);
     *out = v;
@@ -471,7 +484,8 @@ static bool take_result(struct test *x, const struct promql_result *r, struct go
     return true;
 }
 
-static bool read_expected(struct test *x, const struct test_sample *s, struct got_sample *out, struct err *err)
+static bool read_expected(struct test *x, const struct test_sample *s, struct got_sample *out,
+                          struct err *err)
 {
     struct script_line line;
     *out = (struct got_sample){ .v = s->value };
@@ -479,7 +493,8 @@ static bool read_expected(struct test *x, const struct test_sample *s, struct go
         return false;
     if (s->histogram.n == 0)
         return true;
-    if (!script_line_parse(x->arena, arena_printf(x->arena, "{} %.*s", STR_ARG(s->histogram)), &line, err))
+    if (!script_line_parse(x->arena, arena_printf(x->arena, "{} %.*s", STR_ARG(s->histogram)),
+                           &line, err))
         return false;
     if (line.n != 1)
         return err_set(err, ERR_INVALID, "expected 1 value, got %zu", line.n);
@@ -492,7 +507,8 @@ static bool read_expected(struct test *x, const struct test_sample *s, struct go
 /* A value that is no number equals nothing, itself included. */
 static bool same_value(const struct test *x, const struct got_sample *a, const struct got_sample *b)
 {
-    bool near = x->file->fuzzy && (nextafter(a->v, -INFINITY) == b->v || nextafter(a->v, INFINITY) == b->v);
+    bool near =
+        x->file->fuzzy && (nextafter(a->v, -INFINITY) == b->v || nextafter(a->v, INFINITY) == b->v);
     return str_eq(a->histogram, b->histogram) && (a->v == b->v || near || a->histogram.n);
 }
 
@@ -511,18 +527,20 @@ static void write_samples(struct buf *out, const struct got_sample *v, size_t n)
     }
 }
 
-static void fault_of_expr(struct test *x, const struct test_expr *t, const char *before, struct str what)
+static void fault_of_expr(struct test *x, const struct test_expr *t, const char *before,
+                          struct str what)
 {
     struct buf time = { 0 }, expr = { 0 };
     duration_write(&time, t->eval_ms);
     go_quote(&expr, t->expr);
-    fault(x->faults, "    expr: %.*s, time: %.*s,%s%.*s", STR_ARG(buf_view(&expr)), STR_ARG(buf_view(&time)), before,
-          STR_ARG(what));
+    fault(x->faults, "    expr: %.*s, time: %.*s,%s%.*s", STR_ARG(buf_view(&expr)),
+          STR_ARG(buf_view(&time)), before, STR_ARG(what));
     buf_deinit(&time);
     buf_deinit(&expr);
 }
 
-static void compare_samples(struct test *x, const struct test_expr *t, struct got_sample *want, struct got_sample *got, size_t n)
+static void compare_samples(struct test *x, const struct test_expr *t, struct got_sample *want,
+                            struct got_sample *got, size_t n)
 {
     bool same = n == t->expected_count;
     mem_sort(want, t->expected_count, sizeof *want, got_cmp);
@@ -543,9 +561,11 @@ static void check_expr(struct test *x, const struct test_expr *t)
 {
     struct promql_result *r = NULL;
     struct err err = { 0 };
-    struct got_sample *got = NULL, *want = arena_alloc_array(x->arena, t->expected_count, sizeof *want);
+    struct got_sample *got = NULL,
+                      *want = arena_alloc_array(x->arena, t->expected_count, sizeof *want);
     size_t n = 0;
-    bool ok = ask(x, t->expr, x->t->start_ms + t->eval_ms, &r, &err) && take_result(x, r, &got, &n, &err);
+    bool ok =
+        ask(x, t->expr, x->t->start_ms + t->eval_ms, &r, &err) && take_result(x, r, &got, &n, &err);
     for (size_t i = 0; ok && i < t->expected_count; i++) {
         ok = read_expected(x, &t->expected[i], &want[i], &err);
         if (!ok)
@@ -567,8 +587,11 @@ static bool alerts_are_named(struct test *x)
         if (x->t->alerts[i].alertname.n)
             continue;
         duration_write(&time, x->t->alerts[i].eval_ms);
-        fault(x->faults, "an item under alert_rule_test misses required attribute alertname at eval_time %.*s%s%.*s%s",
-              STR_ARG(buf_view(&time)), x->t->name.n ? " (in TestGroup " : "", STR_ARG(x->t->name), x->t->name.n ? ")" : "");
+        fault(x->faults,
+              "an item under alert_rule_test misses required attribute alertname at eval_time "
+              "%.*s%s%.*s%s",
+              STR_ARG(buf_view(&time)), x->t->name.n ? " (in TestGroup " : "", STR_ARG(x->t->name),
+              x->t->name.n ? ")" : "");
         buf_deinit(&time);
         return false;
     }
@@ -633,12 +656,13 @@ static void write_coverage(struct ctl *c, const struct loaded_files *files)
                 bool is_alert = rule->alert.s.n > 0, had_result = files->v[i].had_result[k][r];
                 covered += had_result;
                 if (!had_result)
-                    buf_printf(&missing, "    %.*s:%u: %s %.*s\n", STR_ARG(files->v[i].path), rule->line,
-                               is_alert ? "alert" : "record", STR_ARG(is_alert ? rule->alert.s : rule->record.s));
+                    buf_printf(&missing, "    %.*s:%u: %s %.*s\n", STR_ARG(files->v[i].path),
+                               rule->line, is_alert ? "alert" : "record",
+                               STR_ARG(is_alert ? rule->alert.s : rule->record.s));
             }
         }
-    buf_printf(&c->out, "  COVERAGE: %zu of %zu rules fired or recorded something\n%.*s", covered, rules,
-               STR_ARG(buf_view(&missing)));
+    buf_printf(&c->out, "  COVERAGE: %zu of %zu rules fired or recorded something\n%.*s", covered,
+               rules, STR_ARG(buf_view(&missing)));
     buf_deinit(&missing);
 }
 
@@ -667,10 +691,12 @@ static void dump(struct test *x)
     if (ask(x, text, x->t->start_ms + end, &r, &err)) {
         for (size_t i = 0; i < r->n; i++)
             dump_series(&out, &r->series[i]);
-        promtool_complain(x->ctl, "DEBUG: Dump of all data (input_series and rules) at %.*s:\n", STR_ARG(buf_view(&time)));
+        promtool_complain(x->ctl, "DEBUG: Dump of all data (input_series and rules) at %.*s:\n",
+                          STR_ARG(buf_view(&time)));
         (void)ctl_write(stderr, r->n ? buf_view(&out) : STR("\n"));
     } else {
-        promtool_complain(x->ctl, "DEBUG: Failed query exec, expr: %.*s, err: %s\n", STR_ARG(text), err.text);
+        promtool_complain(x->ctl, "DEBUG: Failed query exec, expr: %.*s, err: %s\n", STR_ARG(text),
+                          err.text);
     }
     promql_result_free(r);
     buf_deinit(&out);
@@ -689,24 +715,33 @@ static void run_test(struct test *x, const struct loaded_files *files)
         dump(x);
 }
 
-static void test_one(struct ctl *c, const struct test_file *file, size_t number, const struct loaded_files *files,
-                     struct faults *faults, struct junit *junit)
+static void test_one(struct ctl *c, const struct test_file *file, size_t number,
+                     const struct loaded_files *files, struct faults *faults, struct junit *junit)
 {
     const struct test_group *t = &file->tests[number];
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
     struct str name = t->name.n ? t->name : arena_printf(c->arena, "unnamed#%zu", number);
-    struct test x = { .ctl = c, .file = file, .t = t, .arena = &arena, .faults = faults, .storage = memory_storage_new() };
-    x.world = (struct rule_world){ .storage = x.storage, .external_url = t->external_url,
-                                   .external_labels = labels_of(&arena, &t->external_labels, STR_EMPTY),
-                                   .query = { .subquery_step_ms = file->interval_ms, .features = c->promql_features } };
+    struct test x = { .ctl = c,
+                      .file = file,
+                      .t = t,
+                      .arena = &arena,
+                      .faults = faults,
+                      .storage = memory_storage_new() };
+    x.world =
+        (struct rule_world){ .storage = x.storage,
+                             .external_url = t->external_url,
+                             .external_labels = labels_of(&arena, &t->external_labels, STR_EMPTY),
+                             .query = { .subquery_step_ms = file->interval_ms,
+                                        .features = c->promql_features } };
     size_t before = faults->n;
     if (c->f.p.debug)
         promtool_complain(c, "DEBUG: Starting test %.*s\n", STR_ARG(name));
     run_test(&x, files);
     if (c->f.p.debug)
         promtool_complain(c, "DEBUG: Test %.*s finished\n", STR_ARG(name));
-    junit_case(junit, name, (struct str_list){ faults->n ? faults->v + before : NULL, faults->n - before });
+    junit_case(junit, name,
+               (struct str_list){ faults->n ? faults->v + before : NULL, faults->n - before });
     for (size_t i = 0; i < x.groups_count; i++)
         rule_group_release(x.groups[i].group);
     memory_storage_free(x.storage);
@@ -715,15 +750,17 @@ static void test_one(struct ctl *c, const struct test_file *file, size_t number,
 
 /* ---- the verb ---- */
 
-static bool read_test_file(struct ctl *c, struct str path, struct yaml_doc *doc, struct test_file *file, struct loaded_files *rules,
-                           struct err *err)
+static bool read_test_file(struct ctl *c, struct str path, struct yaml_doc *doc,
+                           struct test_file *file, struct loaded_files *rules, struct err *err)
 {
     struct str text;
-    return ctl_read_file(c, path, &text, err) && yaml_parse(doc, text, err) && test_file_bind(c->arena, doc->root, file, err) &&
+    return ctl_read_file(c, path, &text, err) && yaml_parse(doc, text, err) &&
+           test_file_bind(c->arena, doc->root, file, err) &&
            load_files(c, fs_dir_of(path), file->rule_files, rules, err);
 }
 
-static bool test_file(struct ctl *c, struct str path, const struct regex *wanted, struct junit *junit)
+static bool test_file(struct ctl *c, struct str path, const struct regex *wanted,
+                      struct junit *junit)
 {
     struct yaml_doc doc = { 0 };
     struct test_file file;

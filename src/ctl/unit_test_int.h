@@ -51,11 +51,12 @@ struct test_file {
     bool fuzzy;
 };
 /* Borrows from the document. */
-MUST_CHECK bool test_file_bind(struct arena *a, const struct yaml_node *root, struct test_file *out, struct err *err);
+MUST_CHECK bool test_file_bind(struct arena *a, const struct yaml_node *root, struct test_file *out,
+                               struct err *err);
 
 /* ---- JUnit (unit_test_junit.c) ---- */
 
-struct junit { /* zeroed at first */
+struct junit {                /* zeroed at first */
     struct buf suites, cases; /* XML: of the suites that have ended, and of the one that goes on */
     size_t tests, failures, errors;
 };

@@ -10,7 +10,11 @@ static void write_escaped(struct buf *out, struct str s)
         size_t size;
         rune c = utf8_decode(s, &size);
         if (c == '"' || c == '\'' || c == '&' || c == '<' || c == '>')
-            buf_printf(out, c == '&' ? "&amp;" : c == '<' ? "&lt;" : c == '>' ? "&gt;" : c == '"' ? "&#34;" : "&#39;");
+            buf_printf(out, c == '&'   ? "&amp;"
+                            : c == '<' ? "&lt;"
+                            : c == '>' ? "&gt;"
+                            : c == '"' ? "&#34;"
+                                       : "&#39;");
         else if (c == '\t' || c == '\n' || c == '\r')
             buf_printf(out, "&#x%X;", (unsigned)c);
         else
@@ -51,7 +55,9 @@ void junit_end_suite(struct junit *j, struct str name, struct wire_time began)
 {
     buf_c(&j->suites, "<testsuite name=\"");
     write_escaped(&j->suites, name);
-    buf_printf(&j->suites, "\" tests=\"%zu\" failures=\"%zu\" errors=\"%zu\" skipped=\"0\" timestamp=\"", j->tests, j->failures, j->errors);
+    buf_printf(&j->suites,
+               "\" tests=\"%zu\" failures=\"%zu\" errors=\"%zu\" skipped=\"0\" timestamp=\"",
+               j->tests, j->failures, j->errors);
     go_time_format(&j->suites, STR("2006-01-02T15:04:05"), &(struct go_time){ .t = began });
     buf_c(&j->suites, "\">");
     buf_str(&j->suites, buf_view(&j->cases));
@@ -62,5 +68,8 @@ void junit_end_suite(struct junit *j, struct str name, struct wire_time began)
 
 struct str junit_finish(struct junit *j, struct arena *a)
 {
-    return arena_concat(a, (struct str[]){ STR("<testsuites>"), arena_str_take(a, &j->suites), STR("</testsuites>") }, 3);
+    return arena_concat(
+        a,
+        (struct str[]){ STR("<testsuites>"), arena_str_take(a, &j->suites), STR("</testsuites>") },
+        3);
 }

@@ -3,14 +3,14 @@
  * Two generations of answers are kept, each in an arena of its own, so that a watch of days holds two answers and no more. A
  * question that fails is said on stderr, once until there is an answer again; only the first one ends the command, because
  * then the URL or the matchers are wrong. Items are sorted by key; one walk over both generations finds what is new, different or gone. */
-#include "ctl/alerts_int.h"
 #include "base/mem.h"
+#include "ctl/alerts_int.h"
 #include "ctl/ctl.h"
 
 #include "http/url.h"
 #include "io/clock_io.h"
-#include "json/writer.h"
 #include "model/gotime.h"
+#include "json/writer.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -41,13 +41,13 @@ static int by_key(const void *a, const void *b)
     return str_cmp(((const struct item *)a)->key, ((const struct item *)b)->key);
 }
 
-static void say_change(struct ctl *c, const struct watch *w, struct str now, const char *sign, const char *event,
-                       const struct item *i)
+static void say_change(struct ctl *c, const struct watch *w, struct str now, const char *sign,
+                       const char *event, const struct item *i)
 {
     if (!str_eq(c->f.output, STR("json"))) {
         struct str text = ctl_one_line(c->arena, i->text);
-        buf_printf(&c->out, "%.*s  %s  %.*s%s%.*s\n", STR_ARG(now), sign, STR_ARG(i->value), i->value.n ? "  " : "",
-                   STR_ARG(text));
+        buf_printf(&c->out, "%.*s  %s  %.*s%s%.*s\n", STR_ARG(now), sign, STR_ARG(i->value),
+                   i->value.n ? "  " : "", STR_ARG(text));
         return;
     }
     struct json_writer j;
@@ -62,8 +62,8 @@ static void say_change(struct ctl *c, const struct watch *w, struct str now, con
     buf_byte(&c->out, '\n');
 }
 
-static void say_changes(struct ctl *c, const struct watch *w, struct str now, const struct items *old,
-                        const struct items *new)
+static void say_changes(struct ctl *c, const struct watch *w, struct str now,
+                        const struct items *old, const struct items *new)
 {
     size_t i = 0, k = 0;
     while (i < old->n || k < new->n) {
@@ -108,7 +108,9 @@ static void draw(struct buf *out, struct str now, struct str screen, size_t line
     while (rest.n && str_split(&rest, '\n', &line))
         lines++;
     if (lines_max > 6 && lines + 3 > lines_max)
-        left_out = lines + 4 - lines_max; /* the time, a blank line, the cursor's, and the one that says how many */
+        left_out =
+            lines + 4 -
+            lines_max; /* the time, a blank line, the cursor's, and the one that says how many */
     buf_printf(out, "\033[?7l\033[H\033[2J%.*s\n\n", STR_ARG(now));
     for (rest = screen; rest.n && str_split(&rest, '\n', &line); number++) {
         if (left_out && number == 1)
@@ -121,7 +123,8 @@ static void draw(struct buf *out, struct str now, struct str screen, size_t line
     buf_c(out, "\033[?7h");
 }
 
-static void show(struct ctl *c, const struct watch *w, const struct items *old, const struct items *new)
+static void show(struct ctl *c, const struct watch *w, const struct items *old,
+                 const struct items *new)
 {
     struct str now = now_text(c);
     if (isatty(1) && !str_eq(c->f.output, STR("json")))
@@ -203,12 +206,15 @@ static bool ask_alerts(struct ctl *c, struct items *out)
         http_form_add(&q, "receiver", c->f.receiver);
     buf_c(&q, "&silenced=true&unprocessed=true");
     struct str path = arena_str_take(c->arena, &q);
-    if (!ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", &body) || !alerts_read(c, body, &v, &n))
+    if (!ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", &body) ||
+        !alerts_read(c, body, &v, &n))
         return false;
     out->v = arena_alloc_array(c->arena, n, sizeof *out->v);
     out->n = n;
     for (size_t i = 0; i < n; i++)
-        out->v[i] = (struct item){ .key = v[i].fingerprint, .value = v[i].state, .raw = v[i].raw,
+        out->v[i] = (struct item){ .key = v[i].fingerprint,
+                                   .value = v[i].state,
+                                   .raw = v[i].raw,
                                    .text = alerts_map_text(c->arena, v[i].labels) };
     alerts_sort(v, n);
     alerts_print_table(c, v, n); /* to c->out, as for other verbs; here that is the screen */
@@ -235,20 +241,28 @@ static void read_member(struct json_reader *r, void *items)
     struct json_reader again = *r;
     struct str name = STR_EMPTY, address = STR_EMPTY, raw = STR_EMPTY;
     jr_raw(&again, &raw);
-    ctl_read_object(r, (struct ctl_member[]){ { "name", .text = &name }, { "address", .text = &address }, { 0 } });
-    add_item(r->arena, items, (struct item){ .key = arena_printf(r->arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name)), .raw = raw,
-                                             .text = arena_printf(r->arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name)) });
+    ctl_read_object(r, (struct ctl_member[]){
+                           { "name", .text = &name }, { "address", .text = &address }, { 0 } });
+    add_item(r->arena, items,
+             (struct item){
+                 .key = arena_printf(r->arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name)),
+                 .raw = raw,
+                 .text = arena_printf(r->arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name)) });
 }
 
 static bool ask_cluster(struct ctl *c, struct items *out)
 {
     struct str body, status = STR_EMPTY, name = STR_EMPTY;
     const struct ctl_member members[] = {
-        { "cluster.status", .text = &status }, { "cluster.name", .text = &name }, { "cluster.peers", .each = read_member, .arg = out }, { 0 },
+        { "cluster.status", .text = &status },
+        { "cluster.name", .text = &name },
+        { "cluster.peers", .each = read_member, .arg = out },
+        { 0 },
     };
     if (!ctl_status(c, members, &body))
         return false;
-    buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n\n", STR_ARG(status), STR_ARG(name));
+    buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n\n", STR_ARG(status),
+               STR_ARG(name));
     for (size_t i = 0; i < out->n; i++)
         buf_printf(&c->out, "%.*s\n", STR_ARG(out->v[i].text));
     out->screen = arena_str_take(c->arena, &c->out);
@@ -260,7 +274,11 @@ static bool ask_cluster(struct ctl *c, struct items *out)
     jw_kv(&w, STR("name"), name);
     jw_kv(&w, STR("status"), status);
     jw_object_end(&w);
-    add_item(c->arena, out, (struct item){ .key = STR("node"), .value = status, .text = name, .raw = arena_str_take(c->arena, &b) });
+    add_item(c->arena, out,
+             (struct item){ .key = STR("node"),
+                            .value = status,
+                            .text = name,
+                            .raw = arena_str_take(c->arena, &b) });
     return true;
 }
 

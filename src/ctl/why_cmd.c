@@ -20,7 +20,9 @@ struct account {
 static bool next_step(struct json_reader *r, struct step *s)
 {
     struct str ok = STR_EMPTY;
-    const struct ctl_member members[] = { { "step", .text = &s->name }, { "text", .text = &s->text }, { "ok", .raw = &ok }, { 0 } };
+    const struct ctl_member members[] = {
+        { "step", .text = &s->name }, { "text", .text = &s->text }, { "ok", .raw = &ok }, { 0 }
+    };
     *s = (struct step){ .name = STR_EMPTY, .text = STR_EMPTY };
     bool read = jr_element(r) && ctl_read_object(r, members);
     s->passes = str_eq(ok, STR("true"));
@@ -30,7 +32,10 @@ static bool next_step(struct json_reader *r, struct step *s)
 
 static bool next_account(struct json_reader *r, struct account *a)
 {
-    const struct ctl_member members[] = { { "answer", .text = &a->answer }, { "labels", .labels = &a->labels }, { "steps", .raw = &a->steps }, { 0 } };
+    const struct ctl_member members[] = { { "answer", .text = &a->answer },
+                                          { "labels", .labels = &a->labels },
+                                          { "steps", .raw = &a->steps },
+                                          { 0 } };
     *a = (struct account){ .answer = STR_EMPTY, .steps = STR("[]") };
     return jr_element(r) && ctl_read_object(r, members);
 }
@@ -64,7 +69,8 @@ static void print_words(struct ctl *c, struct str text)
     struct go_time at;
     struct err ignored = { 0 };
     for (size_t taken; text.n; text = str_from(text, taken)) {
-        bool is_time = text.n >= length && text.p[length - 1] == 'Z' && ctl_parse_time((struct str){ text.p, length }, &at, &ignored);
+        bool is_time = text.n >= length && text.p[length - 1] == 'Z' &&
+                       ctl_parse_time((struct str){ text.p, length }, &at, &ignored);
         if (is_time)
             ctl_write_date(c, &line, &at);
         else
@@ -87,7 +93,11 @@ static void print_account(struct ctl *c, const struct account *a)
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
         while (next_step(&r, &s))
-            print_words(c, arena_printf(c->arena, "  %s %-9.*s %.*s", s.passes ? "+" : s.stops ? "x" : ".", STR_ARG(s.name), STR_ARG(s.text)));
+            print_words(c, arena_printf(c->arena, "  %s %-9.*s %.*s",
+                                        s.passes  ? "+"
+                                        : s.stops ? "x"
+                                                  : ".",
+                                        STR_ARG(s.name), STR_ARG(s.text)));
 }
 
 int ctl_alert_why(struct ctl *c)

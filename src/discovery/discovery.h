@@ -21,11 +21,11 @@ struct discovery;
 
 struct discovery_options {
     struct loop *loop;
-    struct fs *fs;                    /* file_sd and files of credentials */
-    struct str user_agent;            /* "Prometheus/3.14.0" */
-    struct discovery_stats *stats;    /* prometheus_sd_*: one for all engines (stats.h); may be NULL */
-    const char *purpose;              /* label `name` of the metrics: "scrape", "notify" */
-    int64_t settle_ms;                /* 0: 5 s, --scrape.discovery-reload-interval */
+    struct fs *fs;                 /* file_sd and files of credentials */
+    struct str user_agent;         /* "Prometheus/3.14.0" */
+    struct discovery_stats *stats; /* prometheus_sd_*: one for all engines (stats.h); may be NULL */
+    const char *purpose;           /* label `name` of the metrics: "scrape", "notify" */
+    int64_t settle_ms;             /* 0: 5 s, --scrape.discovery-reload-interval */
     void (*updated)(void *arg, struct str consumer, const struct target_set *set);
     void *arg;
 };
@@ -39,6 +39,7 @@ struct discovery_consumer {
 struct discovery *discovery_new(const struct discovery_options *options);
 /* Mechanisms whose configuration did not change go on; the others end or begin. Consumers that are gone are not told. */
 void discovery_apply(struct discovery *d, const struct discovery_consumer *consumers, size_t n);
-void discovery_free(struct discovery *d); /* on the loop's thread or after it has ended; NULL is fine */
+void discovery_free(
+    struct discovery *d); /* on the loop's thread or after it has ended; NULL is fine */
 
 #endif

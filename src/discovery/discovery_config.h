@@ -20,7 +20,7 @@
 
 #define DISCOVERY_KINDS_MAX 40
 
-struct static_config { /* static_configs[], and each element of a file_sd file */
+struct static_config {       /* static_configs[], and each element of a file_sd file */
     struct str_list targets; /* addresses */
     struct labels labels;
     struct str_map written_labels; /* with the empty ones; borrowed from the document */

@@ -11,6 +11,7 @@ struct discovery_walk { /* zeroed, then for each call of discovery_configs_next(
     const char *key; /* "file_sd_configs" */
     struct kind_config *config;
 };
-bool discovery_configs_next(const struct discovery_configs *c, struct discovery_walk *w); /* static_configs excepted */
+bool discovery_configs_next(const struct discovery_configs *c,
+                            struct discovery_walk *w); /* static_configs excepted */
 
 #endif

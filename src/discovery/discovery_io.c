@@ -92,7 +92,8 @@ static void timed_out(void *arg)
 {
     struct flight *f = arg;
     struct err err = { 0 };
-    err_set(&err, ERR_TIMEOUT, "read %s %.*s: i/o timeout", f->ask->kind == ASK_UDP ? "udp" : "tcp", STR_ARG(f->ask->url));
+    err_set(&err, ERR_TIMEOUT, "read %s %.*s: i/o timeout", f->ask->kind == ASK_UDP ? "udp" : "tcp",
+            STR_ARG(f->ask->url));
     failed(f, &err);
 }
 
@@ -109,7 +110,8 @@ static void http_done(void *arg, const struct http_result *r)
     out->url = arena_str(&a->arena, r->url);
     struct http_header *headers = arena_alloc_array(&a->arena, r->headers_count, sizeof *headers);
     for (size_t i = 0; i < r->headers_count; i++)
-        headers[i] = (struct http_header){ arena_str(&a->arena, r->headers[i].name), arena_str(&a->arena, r->headers[i].value) };
+        headers[i] = (struct http_header){ arena_str(&a->arena, r->headers[i].name),
+                                           arena_str(&a->arena, r->headers[i].value) };
     out->headers = headers;
     out->headers_count = r->headers_count;
     answered(f);
@@ -155,7 +157,8 @@ static void udp_packet(void *arg, const struct addr *from, struct str bytes)
 {
     struct flight *f = arg;
     struct addr asked;
-    if (!addr_parse(&asked, f->ask->url) || !addr_eq(from, &asked) || bytes.n < 2 || memcmp(bytes.p, f->ask->body.p, 2) != 0)
+    if (!addr_parse(&asked, f->ask->url) || !addr_eq(from, &asked) || bytes.n < 2 ||
+        memcmp(bytes.p, f->ask->body.p, 2) != 0)
         return; /* late, or forged */
     buf_str(&f->ask->answer.body, bytes);
     f->ask->answer.arrived = true;
@@ -198,7 +201,9 @@ static void tcp_closed(void *arg, const struct err *why)
 static void fly_tcp(struct flight *f, const struct addr *to, struct err *err)
 {
     struct buf b = { 0 };
-    struct tcp_options options = { .events = { .data = tcp_data, .closed = tcp_closed }, .arg = f, .deadline = MONO_NEVER };
+    struct tcp_options options = { .events = { .data = tcp_data, .closed = tcp_closed },
+                                   .arg = f,
+                                   .deadline = MONO_NEVER };
     f->tcp = tcp_connect(f->d->options.loop, to, &options);
     buf_be16(&b, (uint16_t)f->ask->body.n);
     buf_str(&b, f->ask->body);
@@ -348,8 +353,8 @@ static void stop_provider(struct discovery *d, struct provider *p)
 static void tell(void *arg)
 {
     struct discovery *d = arg;
-    manager_tell(&d->manager, loop_now(d->options.loop), (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated,
-                 d->options.arg);
+    manager_tell(&d->manager, loop_now(d->options.loop),
+                 (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated, d->options.arg);
     arm(d, &d->tell, manager_deadline(&d->manager));
 }
 
@@ -362,11 +367,16 @@ struct discovery *discovery_new(const struct discovery_options *options)
         d->own_stats = d->options.stats = discovery_stats_new(NULL);
     if (gethostname(d->host, sizeof d->host - 1) != 0)
         memcpy(d->host, "prometheus", sizeof "prometheus");
-    struct http_client_options http = { .connections_max = CONNECTIONS_MAX, .user_agent = options->user_agent };
+    struct http_client_options http = { .connections_max = CONNECTIONS_MAX,
+                                        .user_agent = options->user_agent };
     d->http = http_client_new(options->loop, &http);
-    struct mechanism_world world = { .fs = options->fs, .environ = (const char *const *)environ, .host_name = str_c(d->host),
-                                     .stats = d->options.stats, .seed = (uint64_t)clock_mono_ns() };
-    manager_init(&d->manager, &world, str_c(options->purpose), options->settle_ms ? options->settle_ms : SETTLE_MS_USUAL);
+    struct mechanism_world world = { .fs = options->fs,
+                                     .environ = (const char *const *)environ,
+                                     .host_name = str_c(d->host),
+                                     .stats = d->options.stats,
+                                     .seed = (uint64_t)clock_mono_ns() };
+    manager_init(&d->manager, &world, str_c(options->purpose),
+                 options->settle_ms ? options->settle_ms : SETTLE_MS_USUAL);
     return d;
 }
 

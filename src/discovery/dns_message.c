@@ -24,7 +24,8 @@ static bool write_name(struct buf *b, struct str name, struct err *err)
     return true;
 }
 
-bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_type type, bool edns, struct err *err)
+bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_type type, bool edns,
+                        struct err *err)
 {
     buf_be16(b, id);
     buf_be16(b, 0x0100); /* recursion desired */
@@ -143,13 +144,15 @@ static bool take_record(struct arena *a, struct cursor *c, struct dns_record *r,
     size_t length = take16(c), end = c->at + length;
     if (c->short_of || end > c->message.n)
         return false;
-    *known = r->type == DNS_A || r->type == DNS_AAAA || r->type == DNS_NS || r->type == DNS_MX || r->type == DNS_SRV;
+    *known = r->type == DNS_A || r->type == DNS_AAAA || r->type == DNS_NS || r->type == DNS_MX ||
+             r->type == DNS_SRV;
     bool ok = !*known || take_data(a, c, length, r);
     c->at = end;
     return ok;
 }
 
-bool dns_reply_parse(struct arena *a, struct str message, uint16_t id, struct dns_reply *out, struct err *err)
+bool dns_reply_parse(struct arena *a, struct str message, uint16_t id, struct dns_reply *out,
+                     struct err *err)
 {
     struct cursor c = { .message = message };
     *out = (struct dns_reply){ 0 };
@@ -170,7 +173,8 @@ bool dns_reply_parse(struct arena *a, struct str message, uint16_t id, struct dn
     }
     /* A record takes eleven bytes at least: the count in the header is not believed. */
     size_t most = (message.n - c.at) / 11;
-    struct dns_record *records = arena_alloc_array(a, answers < most ? answers : most, sizeof *records);
+    struct dns_record *records =
+        arena_alloc_array(a, answers < most ? answers : most, sizeof *records);
     for (size_t i = 0; i < answers && !out->truncated; i++) {
         struct dns_record r = { 0 };
         bool known;

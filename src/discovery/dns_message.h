@@ -17,9 +17,9 @@ enum dns_code { DNS_SUCCESS = 0, DNS_NO_SUCH_NAME = 3 };
 
 struct dns_record {
     uint16_t type;
-    struct ip ip;     /* A, AAAA */
-    struct str name;  /* NS, MX, SRV */
-    uint16_t port;    /* SRV */
+    struct ip ip;    /* A, AAAA */
+    struct str name; /* NS, MX, SRV */
+    uint16_t port;   /* SRV */
 };
 struct dns_reply {
     int code;
@@ -28,7 +28,9 @@ struct dns_reply {
     size_t records_count;
 };
 /* False: the name is none ("dns: bad rdata" and the like are upstream's; here "bad domain name"). */
-MUST_CHECK bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_type type, bool edns, struct err *err);
-MUST_CHECK bool dns_reply_parse(struct arena *a, struct str message, uint16_t id, struct dns_reply *out, struct err *err);
+MUST_CHECK bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_type type,
+                                   bool edns, struct err *err);
+MUST_CHECK bool dns_reply_parse(struct arena *a, struct str message, uint16_t id,
+                                struct dns_reply *out, struct err *err);
 
 #endif

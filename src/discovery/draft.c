@@ -26,15 +26,17 @@ struct label_draft *group_draft_target(struct group_draft *g)
 const struct target_group *group_draft_finish(struct group_draft *g, struct err *err)
 {
     if (g->overflow) {
-        err_set(err, ERR_LIMIT, "%.*s: more than %u targets or %u MiB of labels", STR_ARG(g->source), DRAFT_TARGETS_MAX,
-                DRAFT_BYTES_MAX >> 20);
+        err_set(err, ERR_LIMIT, "%.*s: more than %u targets or %u MiB of labels",
+                STR_ARG(g->source), DRAFT_TARGETS_MAX, DRAFT_BYTES_MAX >> 20);
         return NULL;
     }
     struct labels *targets = arena_alloc_array(g->arena, g->targets_count, sizeof *targets);
     for (size_t i = 0; i < g->targets_count; i++)
         targets[i] = labels_normalize(g->targets[i].v, g->targets[i].n);
-    const struct target_group draft = { .source = g->source, .labels = labels_normalize(g->labels.v, g->labels.n),
-                                        .targets = targets, .targets_count = g->targets_count };
+    const struct target_group draft = { .source = g->source,
+                                        .labels = labels_normalize(g->labels.v, g->labels.n),
+                                        .targets = targets,
+                                        .targets_count = g->targets_count };
     return target_group_new(&draft);
 }
 

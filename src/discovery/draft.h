@@ -27,8 +27,10 @@ struct group_draft {
     bool overflow;
 };
 
-void group_draft_init(struct group_draft *g, struct arena *a, struct str source); /* the source is borrowed */
-struct label_draft *group_draft_target(struct group_draft *g); /* the next one; valid until the next call */
+void group_draft_init(struct group_draft *g, struct arena *a,
+                      struct str source); /* the source is borrowed */
+struct label_draft *group_draft_target(
+    struct group_draft *g); /* the next one; valid until the next call */
 /* One reference; NULL with ERR_LIMIT. */
 const struct target_group *group_draft_finish(struct group_draft *g, struct err *err);
 

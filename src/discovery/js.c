@@ -22,7 +22,8 @@ json_t *js_parse(struct str text, struct err *err)
     json_error_t e;
     struct buf valid = { 0 };
     if (text.n > TREE_BYTES_MAX / UINT8_MAX && tree_bytes(text) > TREE_BYTES_MAX) {
-        err_set(err, ERR_LIMIT, "the JSON would take more than %zu MiB of memory", TREE_BYTES_MAX >> 20);
+        err_set(err, ERR_LIMIT, "the JSON would take more than %zu MiB of memory",
+                TREE_BYTES_MAX >> 20);
         return NULL;
     }
     if (!utf8_valid(text)) { /* as Go: one bad byte does not cost the list */
@@ -39,12 +40,14 @@ json_t *js_parse(struct str text, struct err *err)
 bool js_expect(const json_t *value, json_type type, struct err *err)
 {
     return json_typeof(value) == type || json_is_null(value) ||
-           err_set(err, ERR_INVALID, "invalid JSON: expected %s", type == JSON_ARRAY ? "an array" : "an object");
+           err_set(err, ERR_INVALID, "invalid JSON: expected %s",
+                   type == JSON_ARRAY ? "an array" : "an object");
 }
 
 struct str js_text(const json_t *value)
 {
-    return json_is_string(value) ? str_of(json_string_value(value), json_string_length(value)) : STR_EMPTY;
+    return json_is_string(value) ? str_of(json_string_value(value), json_string_length(value))
+                                 : STR_EMPTY;
 }
 
 struct str js_str(const json_t *object, const char *key)
@@ -96,7 +99,8 @@ const char *js_quote(struct arena *a, struct str text)
 struct str js_any(struct arena *a, const json_t *value)
 {
     if (!json_is_number(value))
-        return json_is_boolean(value) ? (json_is_true(value) ? STR("true") : STR("false")) : js_text(value);
+        return json_is_boolean(value) ? (json_is_true(value) ? STR("true") : STR("false"))
+                                      : js_text(value);
     struct buf b = { 0 };
     num_write_f64(&b, json_number_value(value), 'g', -1);
     return arena_str_take(a, &b);
@@ -104,7 +108,8 @@ struct str js_any(struct arena *a, const json_t *value)
 
 struct str js_scalar(struct arena *a, const json_t *value)
 {
-    return json_is_integer(value) ? arena_printf(a, "%lld", (long long)json_integer_value(value)) : js_any(a, value);
+    return json_is_integer(value) ? arena_printf(a, "%lld", (long long)json_integer_value(value))
+                                  : js_any(a, value);
 }
 
 struct str js_tags(struct arena *a, const json_t *array, struct str separator)

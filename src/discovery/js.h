@@ -20,7 +20,8 @@ struct str js_text(const json_t *value); /* of a string */
 int64_t js_i64(const json_t *object, const char *key);
 bool js_bool(const json_t *object, const char *key);
 const json_t *js_at(const json_t *object, const char *path); /* "a.b.c"; NULL if it is not there */
-struct str js_scalar(struct arena *a, const json_t *value); /* "x", "80", "true"; empty for null, arrays, objects */
+struct str js_scalar(struct arena *a,
+                     const json_t *value); /* "x", "80", "true"; empty for null, arrays, objects */
 /* The same for what Go has decoded without a type, where numbers are floats: "1e+06". */
 struct str js_any(struct arena *a, const json_t *value);
 /* xml_to_json() shows a list of one as the one: whatever is no array counts as one element. */
@@ -29,7 +30,8 @@ const json_t *js_item(const json_t *list, size_t i);
 const json_t *js_get(const json_t *object, struct str key);
 /* The first element whose member `key` is this text; NULL if there is none. */
 const json_t *js_find(const json_t *array, const char *key, struct str text);
-const char *js_quote(struct arena *a, struct str text); /* as a string of JSON, for bodies of requests */
+const char *js_quote(struct arena *a,
+                     struct str text); /* as a string of JSON, for bodies of requests */
 
 /* ",a,b,": the texts of an array between separators, as tags are shown; empty if there are none. */
 struct str js_tags(struct arena *a, const json_t *array, struct str separator);

@@ -51,7 +51,8 @@ static bool in_values(const struct json_split *s)
     return s->mode == SPLIT_VALUES || s->level;
 }
 
-bool json_split_feed(struct json_split *s, struct str piece, bool (*take)(void *arg, struct str value), void *arg)
+bool json_split_feed(struct json_split *s, struct str piece,
+                     bool (*take)(void *arg, struct str value), void *arg)
 {
     size_t kept = 0; /* what of the piece is stored already */
     for (size_t i = 0; i < piece.n;) {

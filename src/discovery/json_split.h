@@ -16,14 +16,16 @@
 enum split_mode { SPLIT_VALUES, SPLIT_ITEMS };
 struct json_split {
     enum split_mode mode;
-    struct buf value; /* the one that is not complete yet */
-    struct buf rest;  /* SPLIT_ITEMS */
+    struct buf value;      /* the one that is not complete yet */
+    struct buf rest;       /* SPLIT_ITEMS */
     unsigned depth, level; /* of values: 0, or 2 inside of "items" */
     bool in_string, escaped;
 };
-void json_split_reset(struct json_split *s, enum split_mode mode); /* also the first time, on zeroes; keeps the memory */
+void json_split_reset(struct json_split *s,
+                      enum split_mode mode); /* also the first time, on zeroes; keeps the memory */
 void json_split_deinit(struct json_split *s);
 /* Calls take() for each value that is complete now; false if take() said so, or a value is too long. */
-MUST_CHECK bool json_split_feed(struct json_split *s, struct str piece, bool (*take)(void *arg, struct str value), void *arg);
+MUST_CHECK bool json_split_feed(struct json_split *s, struct str piece,
+                                bool (*take)(void *arg, struct str value), void *arg);
 
 #endif

@@ -7,7 +7,8 @@ void kind_init(void *config)
     http_client_config_init(&c->http);
 }
 
-enum bind_result kind_written(struct binding *b, const struct yaml_node *node, void *config, bool *taken)
+enum bind_result kind_written(struct binding *b, const struct yaml_node *node, void *config,
+                              bool *taken)
 {
     struct kind_config *c = config;
     (void)b;
@@ -44,7 +45,8 @@ bool kind_check_url(struct binding *b, struct str url, struct err *err)
 
 /* ---- One of a few texts ---- */
 
-bool kind_parse_name(struct str text, const char *const *names, const char *refusal, struct str *out, struct err *err)
+bool kind_parse_name(struct str text, const char *const *names, const char *refusal,
+                     struct str *out, struct err *err)
 {
     if (!str_is_one_of(text, names))
         return err_set(err, ERR_INVALID, "%s %s", refusal, bind_quote(text).text);

@@ -54,7 +54,8 @@ json_t *lists_all(struct refresh *r, const struct list_form *form)
 }
 
 /* `next` is a URL, or what form->ask takes. */
-static bool ask(struct refresh *r, const struct list_query *q, struct fetched *f, struct str next, size_t *asked, struct err *err)
+static bool ask(struct refresh *r, const struct list_query *q, struct fetched *f, struct str next,
+                size_t *asked, struct err *err)
 {
     const struct lists *l = r->lists;
     f->asked = true;
@@ -83,7 +84,8 @@ static struct str at_the_same_host(struct refresh *r, struct str first, struct s
 }
 
 /* Empty: this was the last page. */
-static struct str next_page(struct refresh *r, const struct list_query *q, struct fetched *f, const json_t *answer, size_t got)
+static struct str next_page(struct refresh *r, const struct list_query *q, struct fetched *f,
+                            const json_t *answer, size_t got)
 {
     const struct list_form *form = q->form;
     struct str number = arena_printf(r->arena, "%lld", (long long)++f->page);
@@ -95,17 +97,21 @@ static struct str next_page(struct refresh *r, const struct list_query *q, struc
         const json_t *count = js_at(answer, form->count);
         int64_t all = json_integer_value(count);
         if (!count)
-            (void)!num_parse_i64(answer_header(&r->answers[f->answer]->answer, STR("X-Total-Count")), 10, &all);
+            (void)!num_parse_i64(
+                answer_header(&r->answers[f->answer]->answer, STR("X-Total-Count")), 10, &all);
         bool more = got && (int64_t)json_array_size(f->items) < all;
         return more ? refresh_url_with(r, q->url, form->parameter, number) : STR_EMPTY;
     }
     const json_t *next = form->next ? js_at(answer, form->next) : NULL;
-    struct str text = form->rel ? js_str(js_find(next, "rel", str_c(form->rel)), "href") : js_scalar(r->arena, next);
+    struct str text = form->rel ? js_str(js_find(next, "rel", str_c(form->rel)), "href")
+                                : js_scalar(r->arena, next);
     if (form->header)
-        text = arena_str(r->arena, answer_header(&r->answers[f->answer]->answer, str_c(form->header)));
+        text =
+            arena_str(r->arena, answer_header(&r->answers[f->answer]->answer, str_c(form->header)));
     if (text.n == 0 || form->ask)
         return text;
-    return form->parameter ? refresh_url_with(r, q->url, form->parameter, text) : at_the_same_host(r, q->url, text);
+    return form->parameter ? refresh_url_with(r, q->url, form->parameter, text)
+                           : at_the_same_host(r, q->url, text);
 }
 
 /* Clouds say in the body why they refuse. */
@@ -113,7 +119,9 @@ static bool explain(const struct answer *a, struct err *err)
 {
     struct str body = str_sub(str_trim(buf_view(&a->body)), 0, EXPLANATION_BYTES);
     struct err status = *err;
-    return a->status == 200 || !a->arrived || body.n == 0 ? false : err_set(err, status.code, "%s: %.*s", status.text, STR_ARG(body));
+    return a->status == 200 || !a->arrived || body.n == 0
+               ? false
+               : err_set(err, status.code, "%s: %.*s", status.text, STR_ARG(body));
 }
 
 static const json_t *xml_as_json(struct refresh *r, size_t i, struct err *err)
@@ -122,7 +130,8 @@ static const json_t *xml_as_json(struct refresh *r, size_t i, struct err *err)
     return top ? refresh_own(r, xml_to_json(top)) : NULL;
 }
 
-static bool take(struct refresh *r, const struct list_query *q, struct fetched *f, size_t *asked, struct err *err)
+static bool take(struct refresh *r, const struct list_query *q, struct fetched *f, size_t *asked,
+                 struct err *err)
 {
     if (q->may_be_missing && r->answers[f->answer]->answer.status == 404)
         return true;
@@ -139,7 +148,8 @@ static bool take(struct refresh *r, const struct list_query *q, struct fetched *
     return next.n == 0 || ask(r, q, f, next, asked, err);
 }
 
-enum refresh_next lists_fetch(struct refresh *r, const struct list_query *queries, size_t n, struct err *err)
+enum refresh_next lists_fetch(struct refresh *r, const struct list_query *queries, size_t n,
+                              struct err *err)
 {
     struct lists *l = of(r);
     size_t asked = 0;
@@ -148,8 +158,11 @@ enum refresh_next lists_fetch(struct refresh *r, const struct list_query *querie
         l->n = n;
         l->v = arena_alloc_array(r->arena, n, sizeof *l->v);
         for (size_t i = 0; i < n; i++) {
-            l->v[i] = (struct fetched){ .form = queries[i].form, .items = refresh_own(r, json_array()), .page = 1 };
-            if (!ask(r, &queries[i], &l->v[i], queries[i].form->ask ? STR_EMPTY : queries[i].url, &asked, err))
+            l->v[i] = (struct fetched){ .form = queries[i].form,
+                                        .items = refresh_own(r, json_array()),
+                                        .page = 1 };
+            if (!ask(r, &queries[i], &l->v[i], queries[i].form->ask ? STR_EMPTY : queries[i].url,
+                     &asked, err))
                 return REFRESH_FAILED;
         }
     } else {

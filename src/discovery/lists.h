@@ -14,14 +14,17 @@
 
 struct list_query;
 struct list_form { /* how an API writes its lists */
-    const char *items;     /* path of the array; NULL: the answer itself (an object that is none counts as a list of one) */
+    const char *
+        items; /* path of the array; NULL: the answer itself (an object that is none counts as a list of one) */
     const char *next;      /* path of what leads to the next page; NULL: there is but one */
     const char *parameter; /* that takes it; NULL: it is the next page's URL */
     const char *header;    /* instead of next: a header of the answer that leads to the next page */
     const char *pages;     /* instead of next: path of how many pages there are, numbered from 1 */
-    const char *count;     /* instead of next: path of how many items there are in all, else header X-Total-Count says so */
-    const char *rel;       /* next is an array of links, and this the one: [{"rel": "next", "href": "..."}] */
-    bool xml;              /* answers are XML, as xml_to_json() shows it */
+    const char *
+        count; /* instead of next: path of how many items there are in all, else header X-Total-Count says so */
+    const char
+        *rel; /* next is an array of links, and this the one: [{"rel": "next", "href": "..."}] */
+    bool xml; /* answers are XML, as xml_to_json() shows it */
     /* How a page is asked for where it is not a GET of a URL: makes one request. `next` leads to the page, empty: the first. */
     bool (*ask)(struct refresh *r, const struct list_query *q, struct str next, struct err *err);
     const void *api; /* for ask */
@@ -35,9 +38,11 @@ struct list_query {
 /* What every request of a look's lists carries; texts live in the look's arena. */
 void lists_header(struct refresh *r, const char *name, struct str value);
 /* To be called again after each round, with the same lists, until it is REFRESH_DONE; then others may be fetched. */
-enum refresh_next lists_fetch(struct refresh *r, const struct list_query *lists, size_t n, struct err *err);
+enum refresh_next lists_fetch(struct refresh *r, const struct list_query *lists, size_t n,
+                              struct err *err);
 const json_t *lists_items(const struct refresh *r, size_t i); /* of what was fetched last */
-json_t *lists_all(struct refresh *r, const struct list_form *form); /* the same, of all lists of that form in one */
+json_t *lists_all(struct refresh *r,
+                  const struct list_form *form); /* the same, of all lists of that form in one */
 /* lists_fetch(), and then put() of each item of the first list. */
 enum refresh_next lists_each(struct refresh *r, const struct list_query *lists, size_t n,
                              void (*put)(struct refresh *r, const json_t *item), struct err *err);

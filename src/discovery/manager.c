@@ -34,7 +34,8 @@ static void release(const struct discovery_consumer *c)
         c->release(c->owner);
 }
 
-void manager_init(struct manager *m, const struct mechanism_world *world, struct str purpose, int64_t settle_ms)
+void manager_init(struct manager *m, const struct mechanism_world *world, struct str purpose,
+                  int64_t settle_ms)
 {
     *m = (struct manager){ .world = *world, .purpose = purpose, .settle_ms = settle_ms };
 }
@@ -53,7 +54,9 @@ static bool node_eq(const struct yaml_node *a, const struct yaml_node *b)
             eq = node_eq(a->items[i], b->items[i]);
             continue;
         }
-        const struct yaml_node *other = node_eq(a->pairs[i].key, b->pairs[i].key) ? b->pairs[i].value : yaml_get(b, a->pairs[i].key->text);
+        const struct yaml_node *other = node_eq(a->pairs[i].key, b->pairs[i].key)
+                                            ? b->pairs[i].value
+                                            : yaml_get(b, a->pairs[i].key->text);
         eq = other && node_eq(a->pairs[i].value, other);
     }
     return eq;
@@ -75,7 +78,8 @@ static bool is_built(const struct discovery_kind *k)
     return k->refresh || k->mechanism;
 }
 
-static struct provider *add_provider(struct manager *m, const struct discovery_walk *w, const struct discovery_consumer *owner)
+static struct provider *add_provider(struct manager *m, const struct discovery_walk *w,
+                                     const struct discovery_consumer *owner)
 {
     struct provider *p = MEM_NEW(struct provider);
     p->m = mechanism_new(w->kind, w->config, &m->world, owner->name);
@@ -92,7 +96,8 @@ static bool can_run(const struct discovery_walk *w, struct str consumer)
     struct err err = { 0 };
     if (http_client_config_check_build(&w->config->http, &err))
         return true;
-    log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", w->kind->name), LOG_STR("config", consumer));
+    log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", w->kind->name),
+              LOG_STR("config", consumer));
     return false;
 }
 
@@ -200,7 +205,8 @@ static struct consumer *take_consumer(struct manager *m, struct str name)
     return MEM_NEW(struct consumer);
 }
 
-void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers, size_t n)
+void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers,
+                   size_t n)
 {
     struct consumer **next = mem_alloc_array(n, sizeof(struct consumer *));
     double failed = 0;
@@ -299,7 +305,8 @@ static const struct target_set *set_of(const struct consumer *c)
 }
 
 void manager_tell(struct manager *m, mono_ms now, double wall_s,
-                  void (*updated)(void *arg, struct str consumer, const struct target_set *set), void *arg)
+                  void (*updated)(void *arg, struct str consumer, const struct target_set *set),
+                  void *arg)
 {
     for (size_t i = 0; i < m->consumers_count; i++) {
         struct consumer *c = m->consumers[i];
@@ -313,7 +320,8 @@ void manager_tell(struct manager *m, mono_ms now, double wall_s,
         c->told = true;
         const struct target_set *s = set_of(c);
         const struct str labels[] = { c->given.name, m->purpose };
-        gauge_set(metric_vec_gauge(m->world.stats->discovered_targets, labels), (double)target_set_targets(s));
+        gauge_set(metric_vec_gauge(m->world.stats->discovered_targets, labels),
+                  (double)target_set_targets(s));
         gauge_set(metric_vec_gauge(m->world.stats->last_update, labels), wall_s);
         counter_add_shared(metric_vec_counter(m->world.stats->updates, &m->purpose), 1);
         updated(arg, c->given.name, s);

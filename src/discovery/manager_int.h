@@ -20,7 +20,7 @@ struct provider {
     bool started;                    /* the edge's note */
     bool answered;                   /* it has said something, if only that there is nothing */
     struct provider *next;
-    void *edge;                      /* the edge's own */
+    void *edge; /* the edge's own */
 };
 struct manager {
     struct mechanism_world world;
@@ -31,14 +31,18 @@ struct manager {
     size_t consumers_count;
 };
 
-void manager_init(struct manager *m, const struct mechanism_world *world, struct str purpose, int64_t settle_ms);
+void manager_init(struct manager *m, const struct mechanism_world *world, struct str purpose,
+                  int64_t settle_ms);
 /* Afterwards providers that are not wanted are the edge's to stop and to free. */
-void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers, size_t n);
+void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers,
+                   size_t n);
 void manager_free_provider(struct manager *m, struct provider *p); /* stopped, its asks ended */
-void manager_heard(struct manager *m, struct provider *p, mono_ms now); /* its mechanism has received or changed something */
+void manager_heard(struct manager *m, struct provider *p,
+                   mono_ms now); /* its mechanism has received or changed something */
 mono_ms manager_deadline(const struct manager *m); /* when manager_tell() has something to do */
 void manager_tell(struct manager *m, mono_ms now, double wall_s,
-                  void (*updated)(void *arg, struct str consumer, const struct target_set *set), void *arg);
+                  void (*updated)(void *arg, struct str consumer, const struct target_set *set),
+                  void *arg);
 void manager_deinit(struct manager *m); /* no providers are left */
 
 #endif

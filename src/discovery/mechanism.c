@@ -21,7 +21,8 @@ struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind, struct str ur
 void ask_header(struct ask *a, const char *name, struct str value)
 {
     ARENA_RESERVE(&a->arena, a->headers, a->headers_capacity, a->headers_count + 1);
-    a->headers[a->headers_count++] = (struct http_header){ str_c(name), arena_str(&a->arena, value) };
+    a->headers[a->headers_count++] =
+        (struct http_header){ str_c(name), arena_str(&a->arena, value) };
 }
 
 void ask_post(struct ask *a, const char *content_type, struct str body)
@@ -69,9 +70,8 @@ bool answer_check(const struct answer *r, struct err *err)
 {
     if (!r->arrived)
         return err_copy(err, &r->err);
-    return r->status == 200 ||
-           err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d %.*s", r->status,
-                                       STR_ARG(http_status_text(r->status)));
+    return r->status == 200 || err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d %.*s",
+                                       r->status, STR_ARG(http_status_text(r->status)));
 }
 
 bool answer_check_is_json(const struct answer *r, struct err *err)
@@ -80,7 +80,8 @@ bool answer_check_is_json(const struct answer *r, struct err *err)
     bool json = str_eq_nocase(str_sub(type, 0, 16), STR("application/json"));
     if (json && rest.n && rest.p[0] == ';') {
         rest = str_trim(str_from(rest, 1));
-        json = str_eq_nocase(rest, STR("charset=utf-8")) || str_eq_nocase(rest, STR("charset=\"utf-8\""));
+        json = str_eq_nocase(rest, STR("charset=utf-8")) ||
+               str_eq_nocase(rest, STR("charset=\"utf-8\""));
     } else {
         json = json && rest.n == 0;
     }
@@ -166,8 +167,8 @@ struct str world_env(const struct mechanism_world *w, const char *name)
     return STR_EMPTY;
 }
 
-bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max, struct str *text,
-                struct err *err)
+bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max,
+                struct str *text, struct err *err)
 {
     struct buf b = { 0 };
     bool ok = fs_read_file(w->fs, path, bytes_max, &b, err);

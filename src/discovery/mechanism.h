@@ -24,8 +24,8 @@ struct mechanism;
 
 enum ask_kind {
     ASK_HTTP,
-    ASK_UDP,    /* a DNS message there, and the packet back that begins with the same two bytes */
-    ASK_TCP,    /* a DNS message with its length before it, there and back */
+    ASK_UDP, /* a DNS message there, and the packet back that begins with the same two bytes */
+    ASK_TCP, /* a DNS message with its length before it, there and back */
     ASK_FOLDER, /* told of every change in a folder, by piece(); answered only if that is not possible */
 };
 struct answer {
@@ -39,10 +39,10 @@ struct answer {
 };
 struct ask {
     enum ask_kind kind;
-    struct arena arena; /* of the ask; its texts live there or longer */
-    struct str url;     /* of HTTP; "127.0.0.1:53"; a folder's path */
+    struct arena arena;     /* of the ask; its texts live there or longer */
+    struct str url;         /* of HTTP; "127.0.0.1:53"; a folder's path */
     struct str unix_socket; /* connect there instead; empty: no */
-    struct str method;  /* "GET" */
+    struct str method;      /* "GET" */
     struct http_header *headers;
     size_t headers_count, headers_capacity;
     struct str body;
@@ -51,11 +51,12 @@ struct ask {
     bool streamed;      /* the body comes in pieces, and is not kept */
     void *who;          /* the asker's own */
     struct answer answer;
-    struct ask *next;   /* in mechanism.asks or .dropped */
-    void *flight;       /* the edge's */
+    struct ask *next; /* in mechanism.asks or .dropped */
+    void *flight;     /* the edge's */
 };
-struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind, struct str url); /* copies the url; made after this event */
-void ask_header(struct ask *a, const char *name, struct str value);                 /* copies the value */
+struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind,
+                          struct str url); /* copies the url; made after this event */
+void ask_header(struct ask *a, const char *name, struct str value);      /* copies the value */
 void ask_post(struct ask *a, const char *content_type, struct str body); /* borrows the body */
 /* An ask is the mechanism's to end: by ask_free() once it has been answered, by mechanism_drop_ask() before. */
 void ask_free(struct ask *a); /* NULL is fine */
@@ -80,8 +81,9 @@ struct mechanism_type {
     void (*start)(struct mechanism *m);
     void (*wake)(struct mechanism *m); /* m->wake has come; it is MONO_NEVER then */
     /* False: no more of this; the ask is answered with ERR_CANCELLED. It is not dropped from within. */
-    bool (*piece)(struct mechanism *m, struct ask *a, struct str bytes); /* NULL: nothing is streamed */
-    void (*answer)(struct mechanism *m, struct ask *a);                  /* the ask is the mechanism's now */
+    bool (*piece)(struct mechanism *m, struct ask *a,
+                  struct str bytes);                    /* NULL: nothing is streamed */
+    void (*answer)(struct mechanism *m, struct ask *a); /* the ask is the mechanism's now */
     void (*stop)(struct mechanism *m); /* frees what is its own, and ends its asks; may be NULL */
 };
 struct mechanism {
@@ -114,8 +116,8 @@ void mechanism_put_group(struct mechanism *m, const struct target_group *g);
 void mechanism_drop_group(struct mechanism *m, struct str source);
 struct str world_env(const struct mechanism_world *w, const char *name); /* empty if unset */
 /* A file's text, in the arena. */
-MUST_CHECK bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max,
-                           struct str *text, struct err *err);
+MUST_CHECK bool world_read(const struct mechanism_world *w, struct arena *a, struct str path,
+                           size_t bytes_max, struct str *text, struct err *err);
 
 struct str url_without_slash(struct str url); /* at its end */
 

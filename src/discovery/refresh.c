@@ -31,7 +31,7 @@ struct refresher {
     struct ask **asks; /* of the whole look */
     size_t asks_count, asks_capacity, round_start, open;
     size_t released; /* of the asks: those that the edge has seen, or will next */
-    size_t bytes; /* of answers */
+    size_t bytes;    /* of answers */
     json_t **documents;
     size_t documents_count, documents_capacity;
     const struct target_group **groups; /* put in this look */
@@ -56,7 +56,8 @@ static void forget_look(struct refresher *f)
             mechanism_drop_ask(&f->m, f->asks[i]);
     for (size_t i = 0; i < f->groups_count; i++)
         target_group_release(f->groups[i]);
-    f->documents_count = f->asks_count = f->groups_count = f->open = f->round_start = f->released = f->bytes = 0;
+    f->documents_count = f->asks_count = f->groups_count = f->open = f->round_start = f->released =
+        f->bytes = 0;
     arena_reset(&f->arena);
 }
 
@@ -67,7 +68,8 @@ static void publish(struct refresher *f)
     struct map now = { 0 };
     for (size_t i = 0; i < f->groups_count; i++)
         map_put(&now, f->groups[i]->source, f);
-    const struct target_group *g, **gone = arena_alloc_array(&f->arena, m->groups.count, sizeof *gone);
+    const struct target_group *g,
+        **gone = arena_alloc_array(&f->arena, m->groups.count, sizeof *gone);
     size_t gone_count = 0;
     for (size_t i = 0; (g = map_next(&m->groups, &i)) != NULL;)
         if (!map_get(&now, g->source))
@@ -94,8 +96,8 @@ static void end_look(struct refresher *f, bool ok)
         publish(f);
     } else {
         counter_add_shared(failures, 1);
-        log_error("Unable to refresh target groups", LOG_ERR(&f->look.err), LOG_CSTR("discovery", m->kind->name),
-                  LOG_STR("config", m->consumer));
+        log_error("Unable to refresh target groups", LOG_ERR(&f->look.err),
+                  LOG_CSTR("discovery", m->kind->name), LOG_STR("config", m->consumer));
     }
     forget_look(f);
     int64_t interval = m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_USUAL;
@@ -122,7 +124,8 @@ static void run(struct refresher *f)
         enum refresh_next next = f->m.kind->refresh(r, &r->err);
         r->round++;
         if (next != REFRESH_ASK) {
-            bool ok = next == REFRESH_DONE && (r->targets.targets_count == 0 || refresh_put(r, &r->targets, &r->err));
+            bool ok = next == REFRESH_DONE &&
+                      (r->targets.targets_count == 0 || refresh_put(r, &r->targets, &r->err));
             if (!ok && r->failures)
                 counter_add_shared(r->failures, 1);
             end_look(f, ok);
@@ -135,7 +138,8 @@ static void run(struct refresher *f)
         }
         r->answers_count = f->asks_count - f->round_start;
         r->answers = arena_alloc_array(&f->arena, r->answers_count, sizeof *r->answers);
-        for (size_t i = 0; i < r->answers_count; i++) /* a copy: f->asks moves when a step asks while it reads */
+        for (size_t i = 0; i < r->answers_count;
+             i++) /* a copy: f->asks moves when a step asks while it reads */
             r->answers[i] = f->asks[f->round_start + i];
         f->round_start = f->asks_count;
         f->open = r->answers_count;
@@ -170,7 +174,8 @@ static void answer(struct mechanism *m, struct ask *a)
     if (f->bytes > REFRESH_BYTES_MAX) {
         buf_deinit(&a->answer.body);
         a->answer.arrived = false;
-        err_set(&a->answer.err, ERR_LIMIT, "the answers hold more than %zu MiB", REFRESH_BYTES_MAX >> 20);
+        err_set(&a->answer.err, ERR_LIMIT, "the answers hold more than %zu MiB",
+                REFRESH_BYTES_MAX >> 20);
     }
     release_next(f);
     if (--f->open == 0)
@@ -370,11 +375,12 @@ void label_put_object(struct label_draft *l, const char *prefix, const json_t *o
     const char *key;
     size_t key_bytes;
     json_t *value;
-    json_object_keylen_foreach((json_t *)(uintptr_t)object, key, key_bytes, value)
+    json_object_keylen_foreach ((json_t *)(uintptr_t)object, key, key_bytes, value)
         label_put_key(l, prefix, str_of(key, key_bytes), js_text(value));
 }
 
-void label_put_paths(struct label_draft *l, const struct label_path *paths, size_t n, const json_t *object)
+void label_put_paths(struct label_draft *l, const struct label_path *paths, size_t n,
+                     const json_t *object)
 {
     for (size_t i = 0; i < n; i++)
         label_put(l, paths[i].label, js_scalar(l->group->arena, js_at(object, paths[i].path)));

@@ -10,7 +10,8 @@ struct discovery_stats {
     struct metric_vec *failed_configs, *received_updates, *delayed_updates, *updates;
     struct metric_vec *discovered_targets, *last_update;
 
-    struct metric_vec *refresh_failures, *refresh_duration, *refresh_duration_histogram; /* config, mechanism */
+    struct metric_vec *refresh_failures, *refresh_duration,
+        *refresh_duration_histogram; /* config, mechanism */
     struct counter file_read_errors, file_watcher_errors;
     struct histogram file_scan_duration;
     struct metric_vec *file_mtime; /* filename */

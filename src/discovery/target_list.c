@@ -7,7 +7,8 @@
 
 static bool refuse(struct err *err, const char *what, const char *go_type)
 {
-    return err_set(err, ERR_INVALID, "json: cannot unmarshal %s into Go value of type %s", what, go_type);
+    return err_set(err, ERR_INVALID, "json: cannot unmarshal %s into Go value of type %s", what,
+                   go_type);
 }
 
 static struct str copy_text(struct arena *a, const json_t *value)
@@ -15,7 +16,8 @@ static struct str copy_text(struct arena *a, const json_t *value)
     return arena_str(a, js_text(value));
 }
 
-static bool read_targets(struct arena *a, const json_t *value, struct static_config *out, struct err *err)
+static bool read_targets(struct arena *a, const json_t *value, struct static_config *out,
+                         struct err *err)
 {
     if (json_is_null(value))
         return true;
@@ -42,7 +44,7 @@ static bool read_labels(struct arena *a, json_t *value, struct static_config *ou
     if (!json_is_object(value))
         return refuse(err, "value", "model.LabelSet");
     struct label *v = arena_alloc_array(a, json_object_size(value), sizeof *v);
-    json_object_keylen_foreach(value, key, key_bytes, text) {
+    json_object_keylen_foreach (value, key, key_bytes, text) {
         struct str name = str_of(key, key_bytes);
         if (!label_name_is_utf8(name))
             return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(name).text);
@@ -63,7 +65,7 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
         return err_set(err, ERR_INVALID, "nil target group item found");
     if (!json_is_object(item))
         return refuse(err, "value", "targetgroup.Group");
-    json_object_keylen_foreach(item, key, key_bytes, value) {
+    json_object_keylen_foreach (item, key, key_bytes, value) {
         struct str name = str_of(key, key_bytes); /* Go's decoder does not mind the case */
         if (str_eq_nocase(name, STR("targets"))) {
             if (!read_targets(a, value, out, err))
@@ -78,12 +80,14 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
     return true;
 }
 
-bool target_list_read_json(struct arena *a, struct str text, struct target_list *out, struct err *err)
+bool target_list_read_json(struct arena *a, struct str text, struct target_list *out,
+                           struct err *err)
 {
     json_t *document = js_parse(text, err);
     if (!document)
         return false;
-    bool ok = json_is_array(document) || json_is_null(document) || refuse(err, "value", "[]*targetgroup.Group");
+    bool ok = json_is_array(document) || json_is_null(document) ||
+              refuse(err, "value", "[]*targetgroup.Group");
     *out = (struct target_list){ 0 };
     out->v = arena_alloc_array(a, json_array_size(document), sizeof *out->v);
     for (; ok && out->n < json_array_size(document); out->n++)
@@ -95,7 +99,8 @@ bool target_list_read_json(struct arena *a, struct str text, struct target_list 
 /* ---- YAML ---- */
 
 /* A list at the top of a document, where the binder expects an object. */
-static enum bind_result read_list(struct binding *b, const struct yaml_node *node, void *object, bool *taken)
+static enum bind_result read_list(struct binding *b, const struct yaml_node *node, void *object,
+                                  bool *taken)
 {
     struct target_list *l = object;
     *taken = true;
@@ -114,7 +119,8 @@ static const struct bind_type list_bind = {
     .parse_short = read_list,
 };
 
-bool target_list_read_yaml(struct arena *a, struct str text, struct target_list *out, struct err *err)
+bool target_list_read_yaml(struct arena *a, struct str text, struct target_list *out,
+                           struct err *err)
 {
     struct yaml_doc doc = { 0 };
     struct binding b = { .arena = a };
@@ -124,7 +130,8 @@ bool target_list_read_yaml(struct arena *a, struct str text, struct target_list 
         struct static_config *c = &out->v[i];
         if (c->null)
             ok = err_set(err, ERR_INVALID, "nil target group item found");
-        struct str *targets = arena_alloc_array(a, c->targets.n, sizeof *targets); /* the document goes */
+        struct str *targets =
+            arena_alloc_array(a, c->targets.n, sizeof *targets); /* the document goes */
         for (size_t k = 0; k < c->targets.n; k++)
             targets[k] = arena_str(a, c->targets.v[k]);
         c->targets.v = targets;
@@ -141,8 +148,8 @@ struct str target_list_source(struct arena *a, struct str origin, size_t i)
     return arena_printf(a, "%.*s:%zu", STR_ARG(origin), i);
 }
 
-const struct target_group *target_list_group(struct arena *a, const struct target_list *l, size_t i, const char *label,
-                                             struct str origin, struct err *err)
+const struct target_group *target_list_group(struct arena *a, const struct target_list *l, size_t i,
+                                             const char *label, struct str origin, struct err *err)
 {
     const struct static_config *c = &l->v[i];
     struct group_draft g;

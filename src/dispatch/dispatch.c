@@ -23,20 +23,40 @@
 static const size_t SLICE = 1000, LOAD_SLICE = 200;
 static const size_t GROUP_COST = 4; /* what a group costs beside its alerts */
 static const size_t LARGE_BLOCK_BYTES = 8192;
-static const int64_t PAUSE_MS = 1000; /* a step that comes so late says that the process was stopped */
+static const int64_t PAUSE_MS =
+    1000; /* a step that comes so late says that the process was stopped */
 static const int64_t DOUBT_MS = 5000; /* after so long, what senders said before it is old */
 
-#define ROWS(alerts_labels)                                                                                            \
-    METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts", "Firing alerts on this replica, by whether they are muted.", alerts_labels), \
-    METRIC(GAUGE, struct dispatch_stats, groups, "alertmanager_dispatcher_aggregation_groups", "Aggregation groups that currently exist."), \
-    METRIC(SUMMARY, struct dispatch_stats, processing, "alertmanager_dispatcher_alert_processing_duration_seconds", "Time spent routing an alert into its aggregation groups."), \
-    METRIC(COUNTER, struct dispatch_stats, group_limit_reached, "alertmanager_dispatcher_aggregation_group_limit_reached_total", "Always 0, because tocsin does not limit aggregation groups."), \
-    METRIC(COUNTER, struct dispatch_stats, group_creation_retries, "alertmanager_dispatcher_aggregation_group_creation_retries_total", "Always 0, because creating an aggregation group needs no retries in tocsin."), \
-    METRIC(COUNTER, struct dispatch_stats, group_creation_given_up, "alertmanager_dispatcher_aggregation_group_creation_given_up_total", "Always 0, because creating an aggregation group cannot fail in tocsin."), \
-    METRIC(COUNTER, struct dispatch_stats, writes_dispatcher, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=dispatcher"), \
-    METRIC(COUNTER, struct dispatch_stats, writes_inhibitor, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=inhibitor"), \
-    METRIC(GAUGE, struct dispatch_stats, acknowledged, "tocsin_alerts_acknowledged", "Number of firing alerts that an acknowledgement covers."), \
-    METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held", "Alerts that expired while this process was down and are kept until their senders have had time to repeat them.")
+#define ROWS(alerts_labels)                                                                        \
+    METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts",                        \
+               "Firing alerts on this replica, by whether they are muted.", alerts_labels),        \
+        METRIC(GAUGE, struct dispatch_stats, groups, "alertmanager_dispatcher_aggregation_groups", \
+               "Aggregation groups that currently exist."),                                        \
+        METRIC(SUMMARY, struct dispatch_stats, processing,                                         \
+               "alertmanager_dispatcher_alert_processing_duration_seconds",                        \
+               "Time spent routing an alert into its aggregation groups."),                        \
+        METRIC(COUNTER, struct dispatch_stats, group_limit_reached,                                \
+               "alertmanager_dispatcher_aggregation_group_limit_reached_total",                    \
+               "Always 0, because tocsin does not limit aggregation groups."),                     \
+        METRIC(COUNTER, struct dispatch_stats, group_creation_retries,                             \
+               "alertmanager_dispatcher_aggregation_group_creation_retries_total",                 \
+               "Always 0, because creating an aggregation group needs no retries in tocsin."),     \
+        METRIC(COUNTER, struct dispatch_stats, group_creation_given_up,                            \
+               "alertmanager_dispatcher_aggregation_group_creation_given_up_total",                \
+               "Always 0, because creating an aggregation group cannot fail in tocsin."),          \
+        METRIC(COUNTER, struct dispatch_stats, writes_dispatcher,                                  \
+               "alertmanager_alerts_subscriber_channel_writes_total",                              \
+               "Alert updates passed to the dispatcher and to the inhibitor.",                     \
+               "subscriber=dispatcher"),                                                           \
+        METRIC(COUNTER, struct dispatch_stats, writes_inhibitor,                                   \
+               "alertmanager_alerts_subscriber_channel_writes_total",                              \
+               "Alert updates passed to the dispatcher and to the inhibitor.",                     \
+               "subscriber=inhibitor"),                                                            \
+        METRIC(GAUGE, struct dispatch_stats, acknowledged, "tocsin_alerts_acknowledged",           \
+               "Number of firing alerts that an acknowledgement covers."),                         \
+        METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held",                           \
+               "Alerts that expired while this process was down and are kept until their senders " \
+               "have had time to repeat them.")
 
 const struct metric_desc dispatch_metrics[] = { ROWS("state") };
 const size_t dispatch_metrics_count = ARRAY_LEN(dispatch_metrics);
@@ -45,15 +65,17 @@ const size_t dispatch_metrics_keyed_count = ARRAY_LEN(dispatch_metrics_keyed);
 
 /* ---- Life cycle ---- */
 
-struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now, struct alert_store *alerts,
-                              struct silence_store *silences, struct nflog *log)
+struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now,
+                              struct alert_store *alerts, struct silence_store *silences,
+                              struct nflog *log)
 {
     struct dispatch *d = MEM_NEW(struct dispatch);
     d->options = *options;
     d->alerts = alerts;
     d->silences = silences;
     d->silencer = silencer_new(silences, alerts);
-    struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics, options->events };
+    struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics,
+                                 options->events };
     d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->options.rng);
     d->start_at = mono_add(now, options->start_delay_ms);
     d->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
@@ -94,7 +116,8 @@ static void free_generation(struct dispatch *d)
 /* All groups leave the timers and the queue and wait in `retired` to be let go; their flushes are abandoned at once. */
 static void retire_groups(struct dispatch *d, struct notify_out *out)
 {
-    d->retired = mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
+    d->retired =
+        mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
     for (size_t i = 0; i < d->groups_count; i++) {
         struct group *g = d->retired[d->retired_count++] = d->groups[i];
         ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
@@ -148,7 +171,8 @@ void dispatch_free(struct dispatch *d)
     arena_deinit(&d->scratch);
     buf_deinit(&d->text);
     buf_deinit(&d->timer_news);
-    metric_stats_deinit(dispatch_metrics, dispatch_metrics_count, &d->stats); /* both tables have the same fields */
+    metric_stats_deinit(dispatch_metrics, dispatch_metrics_count,
+                        &d->stats); /* both tables have the same fields */
     mem_free(d);
 }
 
@@ -169,7 +193,8 @@ struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d)
 
 /* ---- Events ---- */
 
-static void on_config(struct dispatch *d, const struct dispatch_config *config, struct notify_out *out)
+static void on_config(struct dispatch *d, const struct dispatch_config *config,
+                      struct notify_out *out)
 {
     retire_groups(d, out);
     free_generation(d);
@@ -187,13 +212,15 @@ static void on_config(struct dispatch *d, const struct dispatch_config *config, 
 
 static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
 {
-    if (!from_peer && a->spec->pending && (!d->settled || d->hearing) && wire_time_cmp(a->spec->ends_at, d->wall) > 0)
+    if (!from_peer && a->spec->pending && (!d->settled || d->hearing) &&
+        wire_time_cmp(a->spec->ends_at, d->wall) > 0)
         return ALERT_OLDER; /* it would keep going what peers may know to have ended */
     if (!from_peer)
         return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
     if (a->spec)
         return alert_store_merge(d->alerts, d->wall, a->spec, &a->slot);
-    return alert_store_merge_times(d->alerts, d->wall, a->times.fp, a->times.ends_at, a->times.updated_at, &a->slot);
+    return alert_store_merge_times(d->alerts, d->wall, a->times.fp, a->times.ends_at,
+                                   a->times.updated_at, &a->slot);
 }
 
 static void take_in(struct dispatch *d, struct alert_slot *s)
@@ -203,17 +230,20 @@ static void take_in(struct dispatch *d, struct alert_slot *s)
     dispatch_group_route(d, s);
 }
 
-static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer, struct notify_out *out)
+static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer,
+                      struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
     for (size_t i = 0; i < n; i++) {
         v[i].change = take_alert(d, &v[i], from_peer);
         if (v[i].change == ALERT_REFUSED)
             notify_out_add(out, NOTIFY_NOTICE)->notice =
-                (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REFUSED, .err = STR("alert limit reached") };
+                (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REFUSED,
+                                        .err = STR("alert limit reached") };
         if (v[i].change == ALERT_NEW)
             events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
-        if (v[i].slot && v[i].change != ALERT_OLDER && d->phase != PHASE_IDLE && d->phase != PHASE_STOPPED)
+        if (v[i].slot && v[i].change != ALERT_OLDER && d->phase != PHASE_IDLE &&
+            d->phase != PHASE_STOPPED)
             take_in(d, v[i].slot);
     }
     if (n == 0 || d->phase == PHASE_IDLE)
@@ -249,7 +279,8 @@ static void on_stop(struct dispatch *d, struct notify_out *out)
 static void hold_what_ran_out(struct dispatch *d)
 {
     size_t held = alert_store_held_count(d->alerts);
-    if (d->phase != PHASE_RUNNING || alert_store_restored(d->alerts, d->stepped_wall, d->wall) == held || !d->grace_begun)
+    if (d->phase != PHASE_RUNNING ||
+        alert_store_restored(d->alerts, d->stepped_wall, d->wall) == held || !d->grace_begun)
         return;
     d->grace_over = false;
     d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
@@ -342,7 +373,8 @@ static bool retire_slice(struct dispatch *d)
 {
     if (d->retired_count == 0 && d->old_inhibitors_count == 0)
         return false;
-    if (d->retired_count == 0 && !inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
+    if (d->retired_count == 0 &&
+        !inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
         d->old_inhibitors_count--;
     for (size_t work = 0; d->retired_count && work < SLICE;) {
         struct group *g = d->retired[--d->retired_count];
@@ -355,7 +387,8 @@ static bool retire_slice(struct dispatch *d)
 
 static void load_slice(struct dispatch *d)
 {
-    ASSERT(d->retired_count == 0); /* their timers are remembered for the groups that are made now */
+    ASSERT(d->retired_count ==
+           0); /* their timers are remembered for the groups that are made now */
     for (size_t i = 0; i < LOAD_SLICE; i++) {
         struct alert_slot *s = alert_store_next(d->alerts, &d->load_cursor);
         if (!s) {
@@ -370,7 +403,8 @@ static void load_slice(struct dispatch *d)
 
 static bool gate_is_open(const struct dispatch *d)
 {
-    return d->phase == PHASE_RUNNING && d->settled && !d->hearing && !mono_before(d->now, d->start_at);
+    return d->phase == PHASE_RUNNING && d->settled && !d->hearing &&
+           !mono_before(d->now, d->start_at);
 }
 
 /* The next group to be flushed: one that has waited for its turn, or one whose timer has fired. */
@@ -386,7 +420,8 @@ static struct group *next_due(struct dispatch *d)
 
 static void flush_slice(struct dispatch *d)
 {
-    ASSERT(d->retired_count == 0 && d->old_inhibitors_count == 0); /* D1: loading comes after them */
+    ASSERT(d->retired_count == 0 &&
+           d->old_inhibitors_count == 0); /* D1: loading comes after them */
     size_t work = 0;
     struct group *g;
     while (work < SLICE && (g = next_due(d)) != NULL) {
@@ -427,8 +462,8 @@ static void housekeeping(struct dispatch *d)
     }
 }
 
-void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall, const struct dispatch_event *ev,
-                   struct notify_out *out)
+void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
+                   const struct dispatch_event *ev, struct notify_out *out)
 {
     d->now = now;
     d->wall = wall;
@@ -462,7 +497,8 @@ mono_ms dispatch_deadline(const struct dispatch *d)
     bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->hearing;
     if (d->phase == PHASE_LOADING || silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
-    mono_ms at = mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
+    mono_ms at =
+        mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
     if (d->hearing)
         at = mono_min(at, d->hear_until);
     if (!may_flush)
@@ -500,19 +536,22 @@ void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
         return;
     }
     struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ .due = timer->due, .flushed = timer->flushed, .config = timer->config };
+    *t = (struct restored_timer){ .due = timer->due,
+                                  .flushed = timer->flushed,
+                                  .config = timer->config };
     mem_free(map64_put(&d->timers_restored, id, t));
 }
 
-bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall, size_t *cursor,
-                              size_t groups_max, struct buf *out)
+bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall,
+                              size_t *cursor, size_t groups_max, struct buf *out)
 {
     struct buf record = { 0 };
     for (size_t i = 0; i < groups_max && *cursor < d->groups_count; i++) {
         const struct group *g = d->groups[(*cursor)++];
         ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
-        struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms), g->flushed, d->config.hash };
+        struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms),
+                                 g->flushed, d->config.hash };
         buf_reset(&record);
         alert_record_write_timer(&record, &t);
         alert_snapshot_add(out, buf_view(&record));

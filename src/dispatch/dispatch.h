@@ -38,11 +38,11 @@
 #include <stdint.h>
 
 struct dispatch_options {
-    int64_t start_delay_ms;  /* after dispatch_new() */
+    int64_t start_delay_ms; /* after dispatch_new() */
     int64_t peer_timeout_ms;
     bool receiver_names_in_metrics;
     bool group_keys_in_metrics;
-    struct rng rng;          /* jitter of retries */
+    struct rng rng;             /* jitter of retries */
     struct event_lines *events; /* what happens is written there; NULL: nowhere */
 };
 
@@ -52,18 +52,19 @@ struct dispatch_config {
     struct notify_receivers *receivers; /* retained by the dispatcher */
     const struct inhibit_rule *rules;
     size_t rules_count;
-    int64_t resolve_timeout_ms;         /* the grace of held alerts */
-    uint64_t hash;                      /* of its text: a start with another one is a reload, too */
+    int64_t resolve_timeout_ms; /* the grace of held alerts */
+    uint64_t hash;              /* of its text: a start with another one is a reload, too */
 };
 
 struct dispatch_stats {
-    struct metric_vec *alerts;          /* alertmanager_alerts{state}, with group_key if the feature is on */
+    struct metric_vec *alerts; /* alertmanager_alerts{state}, with group_key if the feature is on */
     struct gauge groups;
-    struct histogram processing;        /* summary: seconds per alert */
+    struct histogram processing; /* summary: seconds per alert */
     struct counter group_limit_reached, group_creation_retries, group_creation_given_up;
-    struct counter writes_dispatcher, writes_inhibitor; /* alertmanager_alerts_subscriber_channel_writes_total */
-    struct gauge held;                  /* tocsin_alerts_held */
-    struct gauge acknowledged;          /* tocsin_alerts_acknowledged */
+    struct counter writes_dispatcher,
+        writes_inhibitor;      /* alertmanager_alerts_subscriber_channel_writes_total */
+    struct gauge held;         /* tocsin_alerts_held */
+    struct gauge acknowledged; /* tocsin_alerts_acknowledged */
 };
 extern const struct metric_desc dispatch_metrics[];
 extern const size_t dispatch_metrics_count;
@@ -71,33 +72,37 @@ extern const struct metric_desc dispatch_metrics_keyed[]; /* feature group-key-i
 extern const size_t dispatch_metrics_keyed_count;
 
 struct dispatch;
-struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now, struct alert_store *alerts,
-                              struct silence_store *silences, struct nflog *log);
+struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now,
+                              struct alert_store *alerts, struct silence_store *silences,
+                              struct nflog *log);
 void dispatch_free(struct dispatch *d);
 struct dispatch_stats *dispatch_stats(struct dispatch *d);
 struct notify_stats *dispatch_notify_stats(struct dispatch *d);
 struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d); /* one place over all reloads */
-void dispatch_collect(struct dispatch *d, struct wire_time now);  /* the gauges that need a walk: about 1 ms for 100,000 */
+void dispatch_collect(
+    struct dispatch *d,
+    struct wire_time now); /* the gauges that need a walk: about 1 ms for 100,000 */
 
 /* One alert that arrived: from a sender (put) or a peer (merge). */
 struct dispatch_alert {
     const struct alert_spec *spec; /* NULL (from a peer only): `times` of an alert that is known */
     struct alert_times times;
-    enum alert_change change;      /* out */
-    struct alert_slot *slot;       /* out: valid until the next step; NULL if it was refused or is unknown */
+    enum alert_change change; /* out */
+    struct alert_slot
+        *slot; /* out: valid until the next step; NULL if it was refused or is unknown */
 };
 enum dispatch_event_kind {
-    DISPATCH_TIMER,     /* dispatch_deadline() has come, or silences changed */
-    DISPATCH_CONFIG,    /* config: replaces the one before; the first starts the dispatcher */
-    DISPATCH_ALERTS,    /* alerts: from a sender, or from rules. A slice: at most DISPATCH_ALERTS_MAX */
+    DISPATCH_TIMER,  /* dispatch_deadline() has come, or silences changed */
+    DISPATCH_CONFIG, /* config: replaces the one before; the first starts the dispatcher */
+    DISPATCH_ALERTS, /* alerts: from a sender, or from rules. A slice: at most DISPATCH_ALERTS_MAX */
     DISPATCH_PEER_ALERTS, /* alerts: a peer's copies */
-    DISPATCH_PEERS,     /* members, settled */
-    DISPATCH_RESULT,    /* result of an attempt */
-    DISPATCH_CLAIMS,    /* claims, from a peer: a batch in one event, since each step does a slice of other work too */
-    DISPATCH_PAUSED,    /* this process has not run for a while, as its owner found out */
-    DISPATCH_HEARD,     /* heard: the answer to a NOTIFY_HEAR. What the peers told came before it */
-    DISPATCH_SHORT,     /* of memory: the last view and the inhibitor let go of alerts that are over */
-    DISPATCH_STOP,      /* no more flushes; what is in flight may end and is recorded. A second one cancels it */
+    DISPATCH_PEERS,       /* members, settled */
+    DISPATCH_RESULT,      /* result of an attempt */
+    DISPATCH_CLAIMS, /* claims, from a peer: a batch in one event, since each step does a slice of other work too */
+    DISPATCH_PAUSED, /* this process has not run for a while, as its owner found out */
+    DISPATCH_HEARD,  /* heard: the answer to a NOTIFY_HEAR. What the peers told came before it */
+    DISPATCH_SHORT,  /* of memory: the last view and the inhibitor let go of alerts that are over */
+    DISPATCH_STOP, /* no more flushes; what is in flight may end and is recorded. A second one cancels it */
 };
 #define DISPATCH_ALERTS_MAX 500 /* new ones take 3 ms */
 #define DISPATCH_HEAR_MS    3000
@@ -115,8 +120,8 @@ struct dispatch_event {
     uint64_t heard;
 };
 /* One step. `now` and `wall` are the same instant. Appends to out. ev NULL is DISPATCH_TIMER. */
-void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall, const struct dispatch_event *ev,
-                   struct notify_out *out);
+void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
+                   const struct dispatch_event *ev, struct notify_out *out);
 /* When to step again if nothing happens; `now` while there is work left. MONO_NEVER: not by itself. */
 mono_ms dispatch_deadline(const struct dispatch *d);
 /* When the next notification that waits for its turn will be decided; MONO_NEVER: none waits. What peers have logged should
@@ -125,10 +130,12 @@ mono_ms dispatch_next_turn(const struct dispatch *d);
 /* All stored alerts are routed: the groups are as the configuration says (GET /alerts/groups waits for the first). */
 bool dispatch_loaded(const struct dispatch *d);
 size_t dispatch_groups_count(const struct dispatch *d);
-bool dispatch_is_hearing(const struct dispatch *d); /* it was stopped, and its peers have not yet said what it missed */
+bool dispatch_is_hearing(
+    const struct dispatch *d); /* it was stopped, and its peers have not yet said what it missed */
 /* When the group of these labels at a route is flushed next; in the past while it is due or being flushed.
  * MONO_NEVER: there is none, or the route is of an older tree. */
-mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fingerprint group_labels);
+mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
+                            fingerprint group_labels);
 /* From now on, what only a flush finds out about an alert is added there: that it is muted, or has run out. Borrowed; NULL: nowhere. */
 void dispatch_set_history(struct dispatch *d, struct history *h);
 
@@ -141,20 +148,20 @@ void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
 /* Appends the timers of all groups as framed records (alert_snapshot_add), from *cursor on, at most groups_max of them;
  * true while there is more. A group that is being flushed is due now: whether that ends well is not known. Works after
  * DISPATCH_STOP, too. */
-bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall, size_t *cursor,
-                              size_t groups_max, struct buf *out);
+bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall,
+                              size_t *cursor, size_t groups_max, struct buf *out);
 
 /* ---- Views, for other threads ---- */
 
 /* One alert as clients see it, at the view's time. */
 struct dispatch_alert_row {
-    const struct alert *alert;   /* retained; its times may be old: use these */
+    const struct alert *alert; /* retained; its times may be old: use these */
     struct wire_time ends_at, updated_at;
     fingerprint inhibited_by;
-    const struct str *silenced_by; /* ids, ordered */
+    const struct str *silenced_by;  /* ids, ordered */
     const struct route_set *routes; /* NULL: not routed yet */
     uint32_t silenced_by_count;
-    bool held;                   /* shown although ends_at has passed */
+    bool held; /* shown although ends_at has passed */
     bool inhibited;
 };
 struct dispatch_group_row {
@@ -174,7 +181,7 @@ struct dispatch_view {
     struct notify_receivers *receivers; /* retained */
     struct dispatch_alert_row *alerts;  /* listed alerts, in no order */
     size_t alerts_count;
-    struct dispatch_group_row *groups;  /* NULL if not asked for; in no order */
+    struct dispatch_group_row *groups; /* NULL if not asked for; in no order */
     size_t groups_count;
     struct arena arena;
     uint64_t version;

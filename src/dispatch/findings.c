@@ -2,8 +2,9 @@
  * because it was not repeated; that it is back after that. An alert of which there is no news costs one look into a map. */
 #include "dispatch/dispatch_int.h"
 
-#define AHEAD_MS  1000 /* an end so near is "now" by the sender's clock */
-#define MUTED_MAX 1000 /* told of one flush, about a millisecond; the next flush tells of the others */
+#define AHEAD_MS 1000 /* an end so near is "now" by the sender's clock */
+#define MUTED_MAX                                                                                  \
+    1000 /* told of one flush, about a millisecond; the next flush tells of the others */
 
 void dispatch_set_history(struct dispatch *d, struct history *h)
 {
@@ -11,7 +12,8 @@ void dispatch_set_history(struct dispatch *d, struct history *h)
 }
 
 /* In words; empty: by nothing any more. *since: the earliest that it can have begun. */
-static struct str muted_by(struct dispatch *d, const struct group *g, struct alert_slot *s, struct wire_time *since)
+static struct str muted_by(struct dispatch *d, const struct group *g, struct alert_slot *s,
+                           struct wire_time *since)
 {
     fingerprint source;
     struct str id;
@@ -27,7 +29,8 @@ static struct str muted_by(struct dispatch *d, const struct group *g, struct ale
         buf_c(&d->text, "by an inhibition rule, because of ");
         labels_write(&d->text, alert_labels(by->value, &d->scratch));
     } else if (g->muted_by_count) {
-        buf_printf(&d->text, "for %.*s by the time interval %.*s", STR_ARG(g->route->receiver), STR_ARG(g->muted_by[0]));
+        buf_printf(&d->text, "for %.*s by the time interval %.*s", STR_ARG(g->route->receiver),
+                   STR_ARG(g->muted_by[0]));
     }
     return buf_view(&d->text);
 }
@@ -41,21 +44,30 @@ static void add(struct dispatch *d, const struct alert_slot *s, struct history_e
 }
 
 /* A group may be due in the very step that brought its alerts, before anybody has said that they fire. */
-void dispatch_tell_due(struct dispatch *d, const struct group *g, const struct notify_alert *alerts, size_t n)
+void dispatch_tell_due(struct dispatch *d, const struct group *g, const struct notify_alert *alerts,
+                       size_t n)
 {
     if (!d->history)
         return;
     for (size_t i = 0; i < n; i++) {
         const struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].state == ALERT_FIRING && history_last_of(d->history, s->fp) == HISTORY_RESOLVED)
-            add(d, s, (struct history_event){ .kind = HISTORY_FIRING,
-                                              .seconds = (double)(wire_time_to_ms(d->wall) - wire_time_to_ms(s->value->starts_at)) / 1000 });
+        if (alerts[i].state == ALERT_FIRING &&
+            history_last_of(d->history, s->fp) == HISTORY_RESOLVED)
+            add(d, s,
+                (struct history_event){ .kind = HISTORY_FIRING,
+                                        .seconds = (double)(wire_time_to_ms(d->wall) -
+                                                            wire_time_to_ms(s->value->starts_at)) /
+                                                   1000 });
     }
-    history_add(d->history, &(struct history_event){ .kind = HISTORY_DUE, .at = wire_time_to_ms(d->wall), .group = g->head->key,
-                                                     .receiver = g->route->receiver, .count = n });
+    history_add(d->history, &(struct history_event){ .kind = HISTORY_DUE,
+                                                     .at = wire_time_to_ms(d->wall),
+                                                     .group = g->head->key,
+                                                     .receiver = g->route->receiver,
+                                                     .count = n });
 }
 
-void dispatch_tell_findings(struct dispatch *d, const struct group *g, const struct notify_alert *alerts, size_t n)
+void dispatch_tell_findings(struct dispatch *d, const struct group *g,
+                            const struct notify_alert *alerts, size_t n)
 {
     size_t muted = 0;
     for (size_t i = 0; d->history && i < n; i++) {
@@ -64,17 +76,25 @@ void dispatch_tell_findings(struct dispatch *d, const struct group *g, const str
         if (alert_slot_state(s, d->wall) == ALERT_RESOLVED) {
             bool ran_out = wire_time_cmp(s->ends_at, wire_time_add_ms(s->updated_at, AHEAD_MS)) > 0;
             if (last != HISTORY_RESOLVED)
-                add(d, s, (struct history_event){ .kind = HISTORY_RESOLVED, .text = str_c(ran_out ? "because no sender repeated it" : ""),
-                                                  .seconds = (double)wire_time_sub_ns(d->wall, s->ends_at) / 1e9 });
+                add(d, s,
+                    (struct history_event){
+                        .kind = HISTORY_RESOLVED,
+                        .text = str_c(ran_out ? "because no sender repeated it" : ""),
+                        .seconds = (double)wire_time_sub_ns(d->wall, s->ends_at) / 1e9 });
             continue;
         }
         if (last == HISTORY_RESOLVED && wire_time_cmp(s->ends_at, d->wall) > 0)
             add(d, s, (struct history_event){ .kind = HISTORY_FIRING });
-        if (last == HISTORY_MUTED || !(alerts[i].muted || g->muted_by_count) || muted++ >= MUTED_MAX)
+        if (last == HISTORY_MUTED || !(alerts[i].muted || g->muted_by_count) ||
+            muted++ >= MUTED_MAX)
             continue;
         struct wire_time since;
         struct str by = muted_by(d, g, s, &since);
         if (by.n)
-            add(d, s, (struct history_event){ .kind = HISTORY_MUTED, .text = by, .seconds = (double)wire_time_sub_ns(d->wall, since) / 1e9 });
+            add(d, s,
+                (struct history_event){ .kind = HISTORY_MUTED,
+                                        .text = by,
+                                        .seconds =
+                                            (double)wire_time_sub_ns(d->wall, since) / 1e9 });
     }
 }

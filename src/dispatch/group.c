@@ -72,7 +72,8 @@ static struct route_memo *memo_make(struct dispatch *d, struct alert_slot *s)
 
 /* ---- Making and ending groups ---- */
 
-static mono_ms first_tick(const struct dispatch *d, const struct route *r, const struct alert_slot *first)
+static mono_ms first_tick(const struct dispatch *d, const struct route *r,
+                          const struct alert_slot *first)
 {
     struct wire_time over = wire_time_add_ms(first->value->starts_at, r->group_wait_ms);
     return wire_time_cmp(over, d->wall) < 0 ? d->now : mono_add(d->now, r->group_wait_ms);
@@ -89,7 +90,8 @@ uint64_t dispatch_group_id(struct str route_id, fingerprint labels)
 /* The timer that the group had before the restart or reload, if it is known. It never waits longer than a new one would, and
  * after a reload or a start with another configuration, which may have given it another receiver, lifted a mute or shortened
  * group_wait, not longer than upstream lets it. */
-static bool take_restored(struct dispatch *d, struct group *g, const struct alert_slot *first, mono_ms *tick)
+static bool take_restored(struct dispatch *d, struct group *g, const struct alert_slot *first,
+                          mono_ms *tick)
 {
     struct restored_timer *t = map64_remove(&d->timers_restored, g->id);
     if (!t)
@@ -111,7 +113,9 @@ static void tell_timer(struct dispatch *d, const struct group *g, bool gone)
 {
     ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 */
     mono_ms due = g->due ? g->tick : g->timer.deadline;
-    const struct alert_timer t = { g->route->id, g->fp, gone ? WIRE_TIME_ZERO : wire_time_add_ms(d->wall, due.ms - d->now.ms),
+    const struct alert_timer t = { g->route->id, g->fp,
+                                   gone ? WIRE_TIME_ZERO
+                                        : wire_time_add_ms(d->wall, due.ms - d->now.ms),
                                    g->flushed, d->config.hash };
     buf_reset(&d->text);
     alert_record_write_timer(&d->text, &t);
@@ -153,8 +157,8 @@ void dispatch_group_head_release(struct group_head *h)
         mem_free(h);
 }
 
-static struct group *group_new(struct dispatch *d, const struct route *r, fingerprint fp, struct labels labels,
-                               const struct alert_slot *first)
+static struct group *group_new(struct dispatch *d, const struct route *r, fingerprint fp,
+                               struct labels labels, const struct alert_slot *first)
 {
     struct group *g = MEM_NEW(struct group);
     g->route = r;
@@ -203,7 +207,9 @@ void dispatch_group_let_go(struct dispatch *d, struct group *g)
 {
     ASSERT(g->members.count > 0); /* G4 */
     struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ .due = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms), .flushed = g->flushed, .reload = true };
+    *t = (struct restored_timer){ .due = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
+                                  .flushed = g->flushed,
+                                  .reload = true };
     mem_free(map64_put(&d->timers_restored, g->id, t));
     struct member_at at = { 0 };
     struct alert_slot *s;
@@ -215,7 +221,8 @@ void dispatch_group_let_go(struct dispatch *d, struct group *g)
 /* ---- Membership ---- */
 
 /* It left this group before the restart or reload, and nothing was heard of it since. */
-static bool was_told(const struct dispatch *d, const struct alert_slot *s, const struct route *r, fingerprint labels)
+static bool was_told(const struct dispatch *d, const struct alert_slot *s, const struct route *r,
+                     fingerprint labels)
 {
     return alert_slot_state(s, d->wall) == ALERT_RESOLVED &&
            alert_store_was_told(d->alerts, s, dispatch_group_id(r->id, labels));
@@ -223,7 +230,9 @@ static bool was_told(const struct dispatch *d, const struct alert_slot *s, const
 
 static struct event_group told_as(const struct group *g)
 {
-    return (struct event_group){ .key = g->head->key, .receiver = g->route->receiver, .labels = g->head->labels };
+    return (struct event_group){ .key = g->head->key,
+                                 .receiver = g->route->receiver,
+                                 .labels = g->head->labels };
 }
 
 void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
@@ -239,7 +248,8 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
             continue;
         const struct route *r = route_tree_at(d->config.routes, m->set->v[i]);
         arena_reset(&d->scratch);
-        struct labels labels = route_group_labels(&d->scratch, r, alert_labels(s->value, &d->scratch));
+        struct labels labels =
+            route_group_labels(&d->scratch, r, alert_labels(s->value, &d->scratch));
         fingerprint fp = labels_fingerprint(labels);
         if (was_told(d, s, r, fp))
             continue;
@@ -305,9 +315,11 @@ struct group *dispatch_group_pop_due(struct dispatch *d)
     return g;
 }
 
-mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fingerprint group_labels)
+mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
+                            fingerprint group_labels)
 {
-    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count(d->config.routes) || route_tree_at(d->config.routes, r->index) != r)
+    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count(d->config.routes) ||
+        route_tree_at(d->config.routes, r->index) != r)
         return MONO_NEVER;
     const struct group *g = map64_get(&d->by_route[r->index], group_labels);
     ASSERT(!g || g->due || timer_is_armed(&g->timer)); /* G6 */
@@ -321,16 +333,19 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     const struct route *r = g->route;
     g->due = false;
     g->flushed = true;
-    int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5; < 0: early */
+    int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms
+                                                  : 0; /* G5; < 0: early */
     g->has_beat = false;
-    timer_arm(&d->timers, &g->timer, mono_add(d->now, late_ms < 0 ? -late_ms : r->group_interval_ms - late_ms));
+    timer_arm(&d->timers, &g->timer,
+              mono_add(d->now, late_ms < 0 ? -late_ms : r->group_interval_ms - late_ms));
     struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);
     size_t n = 0;
     struct member_at at = { 0 };
     struct alert_slot *s;
     while ((s = group_members_next(&g->members, &at)) != NULL) {
         alert_slot_retain(s);
-        alerts[n++] = (struct notify_alert){ s, s->updated_at, alert_slot_state(s, d->wall), false };
+        alerts[n++] =
+            (struct notify_alert){ s, s->updated_at, alert_slot_state(s, d->wall), false };
     }
     ASSERT(n == g->members.count);
     if (g->gained)
@@ -344,10 +359,13 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
         .group_labels = g->head->labels,
         .route_labels = r->labels,
         .matchers = &r->matchers,
-        .active = r->active, .active_count = r->active_count,
-        .mute = r->mute, .mute_count = r->mute_count,
+        .active = r->active,
+        .active_count = r->active_count,
+        .mute = r->mute,
+        .mute_count = r->mute_count,
         .repeat_interval_ms = r->repeat_interval_ms,
-        .timeout_ms = r->group_interval_ms > FLUSH_TIMEOUT_MIN_MS ? r->group_interval_ms : FLUSH_TIMEOUT_MIN_MS,
+        .timeout_ms = r->group_interval_ms > FLUSH_TIMEOUT_MIN_MS ? r->group_interval_ms
+                                                                  : FLUSH_TIMEOUT_MIN_MS,
         .tick = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
         .taken = d->wall,
         .inhibitor = d->inhibitor,
@@ -389,7 +407,8 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
     dispatch_tell_findings(d, g, alerts, n);
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].state == ALERT_RESOLVED && wire_time_cmp(alerts[i].updated_at, s->updated_at) == 0)
+        if (alerts[i].state == ALERT_RESOLVED &&
+            wire_time_cmp(alerts[i].updated_at, s->updated_at) == 0)
             leave(d, g, s);
     }
     if (g->members.count == 0) {

@@ -12,14 +12,15 @@
 
 #include <stdlib.h>
 
-static const int64_t GROUP_WAIT_MS = 30 * 1000, GROUP_INTERVAL_MS = 5 * 60 * 1000, REPEAT_INTERVAL_MS = 4 * 3600 * 1000;
+static const int64_t GROUP_WAIT_MS = 30 * 1000, GROUP_INTERVAL_MS = 5 * 60 * 1000,
+                     REPEAT_INTERVAL_MS = 4 * 3600 * 1000;
 static const size_t INDEX_CHILDREN_MIN = 8; /* fewer are tried one by one */
 
 struct compiler {
     struct route_tree *tree;
     const struct route_env *env;
     size_t next;
-    struct map regexes;      /* text of an expression -> its number + 1, as a pointer */
+    struct map regexes; /* text of an expression -> its number + 1, as a pointer */
     struct map windows, receivers;
     struct buf text;
     struct err *err;
@@ -72,8 +73,8 @@ static struct labels merge_labels(struct arena *a, struct labels parent, struct 
     return (struct labels){ v, n };
 }
 
-static bool set_windows(struct compiler *c, const struct str_list *names, const struct notify_window **out,
-                        size_t *count)
+static bool set_windows(struct compiler *c, const struct str_list *names,
+                        const struct notify_window **out, size_t *count)
 {
     if (names->n == 0 || !c->env->windows)
         return true;
@@ -97,7 +98,8 @@ static bool set_receiver(struct compiler *c, struct route *r)
         return true;
     const struct notify_receiver *found = map_get(&c->receivers, r->receiver);
     if (!found)
-        return err_set(c->err, ERR_INVALID, "undefined receiver \"%.*s\" used in route", STR_ARG(r->receiver));
+        return err_set(c->err, ERR_INVALID, "undefined receiver \"%.*s\" used in route",
+                       STR_ARG(r->receiver));
     r->receiver_index = (size_t)(found - c->env->receivers);
     ASSERT(r->receiver_index < c->env->receivers_count);
     return true;
@@ -109,7 +111,8 @@ static void set_matchers(struct compiler *c, struct route_node *node, const stru
     struct matcher *v = arena_alloc_array(a, ms->n, sizeof *v);
     uint32_t *regexes = arena_alloc_array(a, ms->n, sizeof *regexes);
     for (size_t i = 0; i < ms->n; i++) {
-        v[i] = (struct matcher){ ms->v[i].op, arena_str(a, ms->v[i].name), arena_str(a, ms->v[i].value), NULL };
+        v[i] = (struct matcher){ ms->v[i].op, arena_str(a, ms->v[i].name),
+                                 arena_str(a, ms->v[i].value), NULL };
         regexes[i] = NO_REGEX;
         if (!ms->v[i].re)
             continue;
@@ -217,8 +220,8 @@ static void index_children(struct compiler *c, struct route_node *node)
     x->names = names;
 }
 
-static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent, size_t sibling,
-                    uint32_t *index)
+static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent,
+                    size_t sibling, uint32_t *index)
 {
     ASSERT(c->next < c->tree->n);
     struct route_node *node = &c->tree->v[c->next];
@@ -235,7 +238,8 @@ static bool compile(struct compiler *c, const struct route_config *rc, const str
     r->group_wait_ms = rc->group_wait.set ? rc->group_wait.v : r->group_wait_ms;
     r->group_interval_ms = rc->group_interval.set ? rc->group_interval.v : r->group_interval_ms;
     r->repeat_interval_ms = rc->repeat_interval.set ? rc->repeat_interval.v : r->repeat_interval_ms;
-    if (!set_receiver(c, r) || !set_windows(c, &rc->mute_time_intervals, &r->mute, &r->mute_count) ||
+    if (!set_receiver(c, r) ||
+        !set_windows(c, &rc->mute_time_intervals, &r->mute, &r->mute_count) ||
         !set_windows(c, &rc->active_time_intervals, &r->active, &r->active_count))
         return false;
     uint32_t *children = arena_alloc_array(&c->tree->arena, rc->routes_count, sizeof *children);
@@ -250,7 +254,8 @@ static bool compile(struct compiler *c, const struct route_config *rc, const str
 
 /* ---- The tree ---- */
 
-struct route_tree *route_tree_new(const struct route_config *root, const struct route_env *env, struct err *err)
+struct route_tree *route_tree_new(const struct route_config *root, const struct route_env *env,
+                                  struct err *err)
 {
     size_t n = count_routes(root);
     if (n > ROUTES_MAX) {

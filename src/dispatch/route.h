@@ -23,21 +23,21 @@ struct route_config;
 #define ROUTES_MAX 1000000
 
 struct route {
-    uint32_t index;              /* in route_tree.v: preorder, the root is 0 */
+    uint32_t index; /* in route_tree.v: preorder, the root is 0 */
     uint32_t depth;
-    const struct route *parent;  /* NULL: the root */
+    const struct route *parent; /* NULL: the root */
     const uint32_t *children;
     size_t children_count;
-    struct matchers matchers;    /* sorted by name, value, operator; of every form */
-    struct str key, id;          /* {}/{a="b"} and {}/{a="b"}/0 */
-    struct str receiver;         /* name */
-    size_t receiver_index;       /* in the receivers given */
-    const struct str *group_by;  /* sorted */
+    struct matchers matchers;   /* sorted by name, value, operator; of every form */
+    struct str key, id;         /* {}/{a="b"} and {}/{a="b"}/0 */
+    struct str receiver;        /* name */
+    size_t receiver_index;      /* in the receivers given */
+    const struct str *group_by; /* sorted */
     size_t group_by_count;
     bool group_by_all;
     bool continues;
     int64_t group_wait_ms, group_interval_ms, repeat_interval_ms;
-    struct labels labels;        /* raw templates, merged over the parent's */
+    struct labels labels; /* raw templates, merged over the parent's */
     const struct notify_window *mute, *active;
     size_t mute_count, active_count;
 };
@@ -52,7 +52,8 @@ struct route_env {
 };
 /* Copies what it needs, but for the time intervals of the windows, which it borrows. ERR_INVALID: a name that env does
  * not know (a checked configuration has none), or too many routes. One reference is the caller's. */
-MUST_CHECK struct route_tree *route_tree_new(const struct route_config *root, const struct route_env *env, struct err *err);
+MUST_CHECK struct route_tree *route_tree_new(const struct route_config *root,
+                                             const struct route_env *env, struct err *err);
 struct route_tree *route_tree_retain(struct route_tree *t);
 void route_tree_release(struct route_tree *t);
 size_t route_tree_count(const struct route_tree *t);

@@ -10,26 +10,32 @@
 static const struct bind route_fields[] = {
     BIND_STR(struct route_config, receiver, "receiver", "Who is notified.", .inherit = true),
     BIND_STRS(struct route_config, group_by, "group_by",
-              "Labels whose values make a group; '...' for all labels; [] for one group.", .inherit = true),
-    BIND_SCALAR(struct route_config, match, "match", "Old form of matchers: equality.", &match_scalar),
-    BIND_SCALAR(struct route_config, match_re, "match_re", "Old form of matchers: regular expressions.",
-                &match_re_scalar),
-    BIND_SCALAR(struct route_config, matchers, "matchers", "What an alert must match to be routed here.",
-                &matchers_scalar),
+              "Labels whose values make a group; '...' for all labels; [] for one group.",
+              .inherit = true),
+    BIND_SCALAR(struct route_config, match, "match", "Old form of matchers: equality.",
+                &match_scalar),
+    BIND_SCALAR(struct route_config, match_re, "match_re",
+                "Old form of matchers: regular expressions.", &match_re_scalar),
+    BIND_SCALAR(struct route_config, matchers, "matchers",
+                "What an alert must match to be routed here.", &matchers_scalar),
     BIND_STRS(struct route_config, mute_time_intervals, "mute_time_intervals",
               "Intervals in which nothing is notified."),
     BIND_STRS(struct route_config, active_time_intervals, "active_time_intervals",
               "Intervals outside of which nothing is notified."),
     BIND_BOOL(struct route_config, continues, "continue",
               "Whether later siblings are tried after this one matched.", .always = true),
-    BIND_LIST(struct route_config, routes, "routes", "Child routes; the first that matches is taken.",
-              &route_config_bind, .go_type = "[]*config.Route"),
-    BIND_SCALAR(struct route_config, group_wait, "group_wait", "How long a new group waits for more alerts; 30s.",
-                &opt_duration_scalar, .inherit = true),
-    BIND_SCALAR(struct route_config, group_interval, "group_interval", "How often a changed group is notified; 5m.",
-                &opt_duration_scalar, .inherit = true),
+    BIND_LIST(struct route_config, routes, "routes",
+              "Child routes; the first that matches is taken.", &route_config_bind,
+              .go_type = "[]*config.Route"),
+    BIND_SCALAR(struct route_config, group_wait, "group_wait",
+                "How long a new group waits for more alerts; 30s.", &opt_duration_scalar,
+                .inherit = true),
+    BIND_SCALAR(struct route_config, group_interval, "group_interval",
+                "How often a changed group is notified; 5m.", &opt_duration_scalar,
+                .inherit = true),
     BIND_SCALAR(struct route_config, repeat_interval, "repeat_interval",
-                "How often an unchanged group is notified again; 4h.", &opt_duration_scalar, .inherit = true),
+                "How often an unchanged group is notified again; 4h.", &opt_duration_scalar,
+                .inherit = true),
     BIND_STR_MAP(struct route_config, labels_map, "labels",
                  "Labels of the route, for templates; merged over the parent's.", .inherit = true,
                  .templated = true),
@@ -42,7 +48,8 @@ static bool check_group_by(struct binding *b, struct route_config *r, struct err
         r->group_by_labels_count = 0;
         r->group_by_all = false;
     }
-    struct str *labels = arena_alloc_array(b->arena, r->group_by_labels_count + r->group_by.n, sizeof *labels);
+    struct str *labels =
+        arena_alloc_array(b->arena, r->group_by_labels_count + r->group_by.n, sizeof *labels);
     for (size_t i = 0; i < r->group_by_labels_count; i++)
         labels[i] = r->group_by_labels[i];
     struct map seen = { 0 };
@@ -54,13 +61,16 @@ static bool check_group_by(struct binding *b, struct route_config *r, struct err
         else if (config_label_name_ok(b, name))
             labels[r->group_by_labels_count++] = name;
         else
-            ok = err_set(err, ERR_INVALID, "invalid label name %s in group_by list", bind_quote(name).text);
+            ok = err_set(err, ERR_INVALID, "invalid label name %s in group_by list",
+                         bind_quote(name).text);
     }
     if (ok && r->group_by_all && r->group_by_labels_count)
-        ok = err_set(err, ERR_INVALID, "cannot have wildcard group_by (`...`) and other labels at the same time");
+        ok = err_set(err, ERR_INVALID,
+                     "cannot have wildcard group_by (`...`) and other labels at the same time");
     for (size_t i = 0; ok && i < r->group_by_labels_count; i++)
         if (map_put(&seen, labels[i], labels))
-            ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by", bind_quote(labels[i]).text);
+            ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by",
+                         bind_quote(labels[i]).text);
     map_deinit(&seen);
     r->group_by_labels = labels;
     return ok;
@@ -82,7 +92,8 @@ static bool check_labels(struct binding *b, struct route_config *r, struct err *
 static bool route_check(struct binding *b, void *object, struct err *err)
 {
     struct route_config *r = object;
-    if (!match_map_check(b, &r->match, err) || !check_group_by(b, r, err) || !check_labels(b, r, err))
+    if (!match_map_check(b, &r->match, err) || !check_group_by(b, r, err) ||
+        !check_labels(b, r, err))
         return false;
     if (r->group_interval.set && r->group_interval.v == 0)
         return err_set(err, ERR_INVALID, "group_interval cannot be zero");
@@ -96,28 +107,32 @@ static bool route_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-const struct bind_type route_config_bind = BIND_TYPE(
-    "config.plain", struct route_config, route_fields, .title = "route", .check = route_check,
-    .line_offset = offsetof(struct route_config, line), .null_offset = offsetof(struct route_config, is_null));
+const struct bind_type route_config_bind =
+    BIND_TYPE("config.plain", struct route_config, route_fields, .title = "route",
+              .check = route_check, .line_offset = offsetof(struct route_config, line),
+              .null_offset = offsetof(struct route_config, is_null));
 
 /* ---- The tree ---- */
 
-static bool name_fail(const struct route_config *r, const char *what, struct str name, struct err *err)
+static bool name_fail(const struct route_config *r, const char *what, struct str name,
+                      struct err *err)
 {
-    return err_set_at(err, ERR_INVALID, r->line, 0, "undefined %s %s used in route", what, bind_quote(name).text);
+    return err_set_at(err, ERR_INVALID, r->line, 0, "undefined %s %s used in route", what,
+                      bind_quote(name).text);
 }
 
-bool route_config_check_receivers(const struct route_config *r, route_name_known *known, const void *arg,
-                                  struct err *err)
+bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
+                                  const void *arg, struct err *err)
 {
     for (size_t i = 0; i < r->routes_count; i++)
         if (!route_config_check_receivers(&r->routes[i], known, arg, err))
             return false;
-    return r->receiver.n == 0 || known(arg, r->receiver) || name_fail(r, "receiver", r->receiver, err);
+    return r->receiver.n == 0 || known(arg, r->receiver) ||
+           name_fail(r, "receiver", r->receiver, err);
 }
 
-static bool check_names(const struct route_config *r, struct str_list names, route_name_known *known,
-                        const void *arg, struct err *err)
+static bool check_names(const struct route_config *r, struct str_list names,
+                        route_name_known *known, const void *arg, struct err *err)
 {
     for (size_t i = 0; i < names.n; i++)
         if (!known(arg, names.v[i]))
@@ -125,8 +140,8 @@ static bool check_names(const struct route_config *r, struct str_list names, rou
     return true;
 }
 
-bool route_config_check_intervals(const struct route_config *r, route_name_known *known, const void *arg,
-                                  struct err *err)
+bool route_config_check_intervals(const struct route_config *r, route_name_known *known,
+                                  const void *arg, struct err *err)
 {
     for (size_t i = 0; i < r->routes_count; i++)
         if (!route_config_check_intervals(&r->routes[i], known, arg, err))
@@ -138,12 +153,15 @@ bool route_config_check_intervals(const struct route_config *r, route_name_known
 bool route_config_check_root(const struct route_config *r, struct err *err)
 {
     if (r->receiver.n == 0)
-        return err_set_at(err, ERR_INVALID, r->line, 0, "root route must specify a default receiver");
+        return err_set_at(err, ERR_INVALID, r->line, 0,
+                          "root route must specify a default receiver");
     if (r->all_matchers.n)
         return err_set_at(err, ERR_INVALID, r->line, 0, "root route must not have any matchers");
     if (r->mute_time_intervals.n)
-        return err_set_at(err, ERR_INVALID, r->line, 0, "root route must not have any mute time intervals");
+        return err_set_at(err, ERR_INVALID, r->line, 0,
+                          "root route must not have any mute time intervals");
     if (r->active_time_intervals.n)
-        return err_set_at(err, ERR_INVALID, r->line, 0, "root route must not have any active time intervals");
+        return err_set_at(err, ERR_INVALID, r->line, 0,
+                          "root route must not have any active time intervals");
     return true;
 }

@@ -56,7 +56,8 @@ static bool node_matches(const struct walk *w, const struct route_node *node)
         struct str value = labels_get(w->ls, m->name);
         bool matches;
         if (w->router && node->regexes[i] != NO_REGEX)
-            matches = memo_match(&w->router->memos[node->regexes[i]], m->re, value) == (m->op == MATCH_RE);
+            matches = memo_match(&w->router->memos[node->regexes[i]], m->re, value) ==
+                      (m->op == MATCH_RE);
         else
             matches = matcher_matches_value(m, value);
         if (!matches)
@@ -94,7 +95,8 @@ static size_t first_ref(const struct child_index *x, uint64_t hash, uint32_t fro
 }
 
 /* The first child not before `from` that may match, or UINT32_MAX. */
-static uint32_t next_candidate(const struct walk *w, const struct child_index *x, uint32_t from, size_t *plain)
+static uint32_t next_candidate(const struct walk *w, const struct child_index *x, uint32_t from,
+                               size_t *plain)
 {
     uint32_t best = UINT32_MAX;
     while (*plain < x->plain_count && x->plain[*plain] < from)
@@ -186,7 +188,9 @@ void router_release(struct router *r)
 
 const struct route_set *router_match(struct router *r, struct labels ls)
 {
-    struct walk w = { .tree = r->tree, .router = r, .ls = ls, .out = r->scratch, .max = r->tree->n };
+    struct walk w = {
+        .tree = r->tree, .router = r, .ls = ls, .out = r->scratch, .max = r->tree->n
+    };
     if (node_matches(&w, &r->tree->v[0]))
         walk_node(&w, &r->tree->v[0]);
     ASSERT(w.n <= w.max); /* a route is reached by one path */

@@ -31,7 +31,8 @@ static size_t shown_children(const struct printer *p, const struct route *r, uin
     return n;
 }
 
-static void print_line(const struct printer *p, const struct route *r, bool last, bool with_receiver)
+static void print_line(const struct printer *p, const struct route *r, bool last,
+                       bool with_receiver)
 {
     buf_str(p->out, buf_view(&p->indent));
     buf_str(p->out, last ? LAST : MIDDLE);
@@ -61,7 +62,8 @@ static void print_branch(struct printer *p, const struct route *r, bool last)
     mem_free(children);
 }
 
-static void print(struct buf *out, const struct route_tree *t, const char *title, const struct labels *ls)
+static void print(struct buf *out, const struct route_tree *t, const char *title,
+                  const struct labels *ls)
 {
     struct printer p = { .out = out, .t = t, .ls = ls };
     buf_c(out, title);

@@ -24,10 +24,10 @@ struct view_pool {
     atomic_uint refs;
     _Atomic(struct row_block *) spare;
 };
-struct view_cache { /* a view, with what only this file knows of it */
+struct view_cache {            /* a view, with what only this file knows of it */
     struct dispatch_view view; /* first */
     struct row_block *rows;
-    size_t retained;           /* rows that hold a reference of their alert */
+    size_t retained; /* rows that hold a reference of their alert */
     struct group_head **heads;
     struct router *router;
     struct view_pool *pool;
@@ -69,7 +69,8 @@ void dispatch_view_pool_release(struct view_pool *p)
 /* Room for count rows; what is in the first ones stays if the block is kept. */
 static void reserve_rows(struct view_cache *c, size_t count)
 {
-    ASSERT(c->retained <= (c->rows ? c->rows->capacity : 0)); /* V3: rows of the pool hold no references */
+    ASSERT(c->retained <=
+           (c->rows ? c->rows->capacity : 0)); /* V3: rows of the pool hold no references */
     if (!c->rows)
         c->rows = atomic_exchange(&c->pool->spare, NULL);
     if (!c->rows || c->rows->capacity < count) {
@@ -82,7 +83,8 @@ static void reserve_rows(struct view_cache *c, size_t count)
 
 /* ---- Alerts ---- */
 
-static void set_alert(struct view_cache *c, size_t i, struct dispatch_alert_row *row, const struct alert_slot *s)
+static void set_alert(struct view_cache *c, size_t i, struct dispatch_alert_row *row,
+                      const struct alert_slot *s)
 {
     const struct alert *before = i < c->retained ? row->alert : NULL;
     if (before == s->value)
@@ -226,7 +228,9 @@ static void make(struct dispatch *d, struct view_cache *c, struct wire_time now,
     c->view.routes = route_tree_retain(d->config.routes);
     c->view.receivers = notify_receivers_retain(d->config.receivers);
     c->router = router_retain(d->router);
-    struct maker m = { .d = d, .c = c, .now = now, .valid_until = silence_store_next_edge(d->silences, now) };
+    struct maker m = {
+        .d = d, .c = c, .now = now, .valid_until = silence_store_next_edge(d->silences, now)
+    };
     if (groups)
         m.row_of = mem_alloc_array(alert_store_slots(d->alerts), sizeof *m.row_of);
     set_alerts(&m);
@@ -241,11 +245,13 @@ static void make(struct dispatch *d, struct view_cache *c, struct wire_time now,
 }
 
 /* Does what was made before still hold? */
-static bool is_current(const struct dispatch *d, const struct view_cache *c, struct wire_time now, bool groups)
+static bool is_current(const struct dispatch *d, const struct view_cache *c, struct wire_time now,
+                       bool groups)
 {
     return (c->view.groups || !groups) && c->alerts_version == alert_store_version(d->alerts) &&
-           c->silences_version == silence_store_version(d->silences) && c->groups_version == d->version &&
-           wire_time_cmp(now, c->valid_until) < 0 && wire_time_cmp(now, c->view.now) >= 0;
+           c->silences_version == silence_store_version(d->silences) &&
+           c->groups_version == d->version && wire_time_cmp(now, c->valid_until) < 0 &&
+           wire_time_cmp(now, c->view.now) >= 0;
 }
 
 struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bool groups)

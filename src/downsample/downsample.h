@@ -35,6 +35,7 @@ struct downsampler {
 };
 void downsampler_deinit(struct downsampler *d);
 /* `in`: chunks of one series in order, none overlapping. Appends to `out`. ERR_CORRUPT. */
-MUST_CHECK bool downsample_series(void *downsampler, const struct chunk_list *in, struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_series(void *downsampler, const struct chunk_list *in,
+                                  struct chunk_list *out, struct err *err);
 
 #endif

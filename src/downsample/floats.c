@@ -9,7 +9,8 @@
 /* As window_end(), without dividing where t is in the window after the one that ends at `before`. */
 static int64_t next_end(int64_t before, int64_t t, int64_t resolution_ms)
 {
-    const bool is_next = before >= 0 && t - before <= resolution_ms && t <= INT64_MAX - resolution_ms;
+    const bool is_next =
+        before >= 0 && t - before <= resolution_ms && t <= INT64_MAX - resolution_ms;
     return is_next ? before + resolution_ms : window_end(t, resolution_ms);
 }
 
@@ -54,11 +55,13 @@ static void make_windows(struct downsampler *d)
 
 struct making {
     struct xor_chunk *parts;
-    bool repeats[AGGREGATES]; /* the part before it, as of series that seldom change or are seldom scraped */
+    bool repeats
+        [AGGREGATES]; /* the part before it, as of series that seldom change or are seldom scraped */
     int64_t mint, maxt;
 };
 
-static void put_windows(struct making *m, enum aggregate to, const struct float_windows *w, enum aggregate from)
+static void put_windows(struct making *m, enum aggregate to, const struct float_windows *w,
+                        enum aggregate from)
 {
     m->mint = w->t[0] < m->mint ? w->t[0] : m->mint;
     m->maxt = w->t[w->n - 1] > m->maxt ? w->t[w->n - 1] : m->maxt;
@@ -80,7 +83,8 @@ static struct making begin(struct downsampler *d)
     return (struct making){ .parts = d->parts, .mint = INT64_MAX, .maxt = INT64_MIN };
 }
 
-static bool end(struct downsampler *d, const struct making *m, struct chunk_list *out, struct err *err)
+static bool end(struct downsampler *d, const struct making *m, struct chunk_list *out,
+                struct err *err)
 {
     struct aggr_chunk c = { 0 };
     for (size_t i = 0; i < AGGREGATES; i++)
@@ -93,7 +97,8 @@ static bool end(struct downsampler *d, const struct making *m, struct chunk_list
 
 /* ---- raw samples ---- */
 
-bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n, struct chunk_list *out, struct err *err)
+bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
+                     struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
     struct making m = begin(d);
@@ -102,7 +107,8 @@ bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n
         columns_push(c, v[i].t, f64_from_bits(v[i].v));
     make_windows(d);
     for (enum aggregate a = AGGR_COUNT; a < AGGR_COUNTER; a++) {
-        m.repeats[a] = a > AGGR_COUNT && memcmp(d->windows.v[a], d->windows.v[a - 1], d->windows.n * sizeof(double)) == 0;
+        m.repeats[a] = a > AGGR_COUNT && memcmp(d->windows.v[a], d->windows.v[a - 1],
+                                                d->windows.n * sizeof(double)) == 0;
         if (!m.repeats[a])
             put_windows(&m, a, &d->windows, a);
     }
@@ -112,7 +118,8 @@ bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n
 
 /* ---- aggregates ---- */
 
-static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a, struct err *err)
+static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a,
+                      struct err *err)
 {
     struct columns *c = &d->columns;
     int64_t maxt = INT64_MIN, mint = INT64_MAX;
@@ -121,7 +128,8 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
         if (!aggr_part_read(&v[i].parts[a], c, err))
             return false;
     for (size_t i = 0; i < c->n; i++) {
-        if (a != AGGR_COUNTER && !check_order(maxt, c->t[i], err)) /* a counter's replay leaves out what goes back */
+        if (a != AGGR_COUNTER &&
+            !check_order(maxt, c->t[i], err)) /* a counter's replay leaves out what goes back */
             return false;
         mint = c->t[i] < mint ? c->t[i] : mint;
         maxt = c->t[i] > maxt ? c->t[i] : maxt;
@@ -134,11 +142,13 @@ static bool repeats(const struct aggr_chunk *v, size_t n, enum aggregate a)
 {
     bool same = a != AGGR_COUNT && a != AGGR_COUNTER;
     for (size_t i = 0; same && i < n; i++)
-        same = v[i].parts[a].encoding == v[i].parts[a - 1].encoding && str_eq(v[i].parts[a].bytes, v[i].parts[a - 1].bytes);
+        same = v[i].parts[a].encoding == v[i].parts[a - 1].encoding &&
+               str_eq(v[i].parts[a].bytes, v[i].parts[a - 1].bytes);
     return same;
 }
 
-bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, struct chunk_list *out, struct err *err)
+bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
+                            struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
     struct making m = begin(d);
@@ -156,7 +166,8 @@ bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, s
         if (a == AGGR_COUNTER)
             put_counter(&m, d, replay.last);
         else
-            put_windows(&m, a, &d->windows, a == AGGR_COUNT ? AGGR_SUM : a); /* counts are added up */
+            put_windows(&m, a, &d->windows,
+                        a == AGGR_COUNT ? AGGR_SUM : a); /* counts are added up */
     }
     return end(d, &m, out, err);
 }

@@ -17,7 +17,8 @@ struct making {
     int64_t mint, maxt;
 };
 
-static bool put(struct histogram_chunk *c, int64_t t, const struct float_histogram *h, enum reset_flag first)
+static bool put(struct histogram_chunk *c, int64_t t, const struct float_histogram *h,
+                enum reset_flag first)
 {
     const struct histogram_sample s = { .t = t, .fh = h };
     enum reset_flag flag;
@@ -33,13 +34,18 @@ static struct making begin(struct downsampler *d)
     return (struct making){ .count = &d->parts[AGGR_COUNT], .mint = INT64_MAX, .maxt = INT64_MIN };
 }
 
-static bool end(struct downsampler *d, struct making *m, bool ok, struct chunk_list *out, struct err *err)
+static bool end(struct downsampler *d, struct making *m, bool ok, struct chunk_list *out,
+                struct err *err)
 {
     struct aggr_chunk c = { 0 };
-    const struct histogram_chunk *parts[AGGREGATES] = { [AGGR_SUM] = &m->sum, [AGGR_COUNTER] = &m->counter };
+    const struct histogram_chunk *parts[AGGREGATES] = {
+        [AGGR_SUM] = &m->sum, [AGGR_COUNTER] = &m->counter
+    };
     for (size_t i = 0; i < AGGREGATES; i++)
         if (parts[i] && parts[i]->n)
-            c.parts[i] = (struct aggr_part){ CHUNK_FLOAT_HISTOGRAM, str_of((const char *)parts[i]->out.p, histogram_chunk_bytes(parts[i])) };
+            c.parts[i] = (struct aggr_part){ CHUNK_FLOAT_HISTOGRAM,
+                                             str_of((const char *)parts[i]->out.p,
+                                                    histogram_chunk_bytes(parts[i])) };
     if (m->count->state.n)
         c.parts[AGGR_COUNT] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(m->count) };
     if (ok && m->mint <= m->maxt)
@@ -203,17 +209,24 @@ static bool same_bounds(const double *a, size_t a_count, const double *b, size_t
 static bool goes_on(const struct raw_sample *a, const struct raw_sample *b)
 {
     if (a->h && b->h)
-        return a->h->zero_threshold == b->h->zero_threshold && (a->h->hint == RESET_GAUGE) == (b->h->hint == RESET_GAUGE) &&
-               histogram_schema_is_exponential(a->h->schema) == histogram_schema_is_exponential(b->h->schema) &&
-               same_bounds(a->h->custom_values, a->h->custom_values_count, b->h->custom_values, b->h->custom_values_count);
+        return a->h->zero_threshold == b->h->zero_threshold &&
+               (a->h->hint == RESET_GAUGE) == (b->h->hint == RESET_GAUGE) &&
+               histogram_schema_is_exponential(a->h->schema) ==
+                   histogram_schema_is_exponential(b->h->schema) &&
+               same_bounds(a->h->custom_values, a->h->custom_values_count, b->h->custom_values,
+                           b->h->custom_values_count);
     if (a->fh && b->fh)
-        return a->fh->zero_threshold == b->fh->zero_threshold && (a->fh->hint == RESET_GAUGE) == (b->fh->hint == RESET_GAUGE) &&
-               histogram_schema_is_exponential(a->fh->schema) == histogram_schema_is_exponential(b->fh->schema) &&
-               same_bounds(a->fh->custom_values, a->fh->custom_values_count, b->fh->custom_values, b->fh->custom_values_count);
+        return a->fh->zero_threshold == b->fh->zero_threshold &&
+               (a->fh->hint == RESET_GAUGE) == (b->fh->hint == RESET_GAUGE) &&
+               histogram_schema_is_exponential(a->fh->schema) ==
+                   histogram_schema_is_exponential(b->fh->schema) &&
+               same_bounds(a->fh->custom_values, a->fh->custom_values_count, b->fh->custom_values,
+                           b->fh->custom_values_count);
     return false;
 }
 
-bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n, struct chunk_list *out, struct err *err)
+bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
+                         struct chunk_list *out, struct err *err)
 {
     bool ok = true;
     for (size_t from = 0, to; ok && from < n; from = to) {
@@ -230,12 +243,15 @@ bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size
 
 /* ---- aggregates ---- */
 
-static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a, struct arena *arena, struct err *err)
+static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a,
+                      struct arena *arena, struct err *err)
 {
     d->samples.n = 0;
     for (size_t i = 0; i < n; i++) {
-        const struct encoded_chunk c = { .encoding = v[i].parts[a].encoding, .bytes = v[i].parts[a].bytes };
-        if (c.encoding != CHUNK_NONE && !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, arena, &d->samples, err))
+        const struct encoded_chunk c = { .encoding = v[i].parts[a].encoding,
+                                         .bytes = v[i].parts[a].bytes };
+        if (c.encoding != CHUNK_NONE &&
+            !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, arena, &d->samples, err))
             return false;
     }
     const struct raw_samples *s = &d->samples;
@@ -252,7 +268,8 @@ static struct windows part_windows(const struct downsampler *d)
 }
 
 /* Chunks whose histograms can join one: those that histograms_from_raw() cut stay apart. */
-static bool chunks_go_on(struct downsampler *d, const struct aggr_chunk *a, const struct aggr_chunk *b, struct arena *arena, bool *go_on,
+static bool chunks_go_on(struct downsampler *d, const struct aggr_chunk *a,
+                         const struct aggr_chunk *b, struct arena *arena, bool *go_on,
                          struct err *err)
 {
     *go_on = false;
@@ -267,19 +284,20 @@ static bool chunks_go_on(struct downsampler *d, const struct aggr_chunk *a, cons
     return true;
 }
 
-static bool join_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, struct arena *arena, struct chunk_list *out,
-                            struct err *err)
+static bool join_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
+                            struct arena *arena, struct chunk_list *out, struct err *err)
 {
     struct making m = begin(d);
-    bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) && write_totals(&m, part_windows(d), err) &&
-              read_part(d, v, n, AGGR_SUM, arena, err) && write_sums(&m, part_windows(d), err) &&
-              read_part(d, v, n, AGGR_COUNT, arena, err);
+    bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) &&
+              write_totals(&m, part_windows(d), err) && read_part(d, v, n, AGGR_SUM, arena, err) &&
+              write_sums(&m, part_windows(d), err) && read_part(d, v, n, AGGR_COUNT, arena, err);
     if (ok)
         write_counts(&m, part_windows(d));
     return end(d, &m, ok, out, err);
 }
 
-bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, struct chunk_list *out, struct err *err)
+bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
+                                struct chunk_list *out, struct err *err)
 {
     struct arena arena;
     bool ok = true;

@@ -28,7 +28,8 @@ void classic_bucket(struct classic *c, double le, double count)
         i--;
     if (i < c->n && c->v[i].le == le)
         return; /* a repeated line */
-    c->broken = isnan(le) || count < 0 || (i > 0 && count < c->v[i - 1].count) || (i < c->n && count > c->v[i].count);
+    c->broken = isnan(le) || count < 0 || (i > 0 && count < c->v[i - 1].count) ||
+                (i < c->n && count > c->v[i].count);
     if (c->broken)
         return;
     MEM_RESERVE(c->v, c->capacity, c->n + 1);
@@ -56,7 +57,8 @@ static double bucket_alone(const struct classic *c, size_t i)
 
 /* Spans over the buckets that are kept: from the first that has something to the last, without long empty stretches. The
  * kept ones' places go to `kept`. */
-static size_t make_spans(const struct classic *c, struct histogram_span *spans, size_t *spans_n, size_t *kept)
+static size_t make_spans(const struct classic *c, struct histogram_span *spans, size_t *spans_n,
+                         size_t *kept)
 {
     size_t n = 0, next = 0; /* next: place after the last span */
     *spans_n = 0;
@@ -94,7 +96,8 @@ bool classic_convert(struct classic *c, struct arena *a, const struct int_histog
         whole &= is_whole(c->v[i].count);
 
     struct histogram_span *spans = arena_alloc_array(a, c->n, sizeof *spans);
-    size_t *kept = arena_alloc_array(a, c->n, sizeof *kept), spans_n, n = make_spans(c, spans, &spans_n, kept);
+    size_t *kept = arena_alloc_array(a, c->n, sizeof *kept), spans_n,
+           n = make_spans(c, spans, &spans_n, kept);
     double *bounds = arena_alloc_array(a, c->n, sizeof *bounds);
     for (size_t i = 0; i + 1 < c->n; i++)
         bounds[i] = c->v[i].le;
@@ -106,8 +109,11 @@ bool classic_convert(struct classic *c, struct arena *a, const struct int_histog
             deltas[i] = alone - last;
             last = alone;
         }
-        *out = (struct int_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = (uint64_t)c->count, .sum = c->sum,
-                                       .positive = { spans, spans_n, deltas, n }, .custom_values = bounds,
+        *out = (struct int_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                       .count = (uint64_t)c->count,
+                                       .sum = c->sum,
+                                       .positive = { spans, spans_n, deltas, n },
+                                       .custom_values = bounds,
                                        .custom_values_count = c->n - 1 };
         *h = out;
         return true;
@@ -116,8 +122,11 @@ bool classic_convert(struct classic *c, struct arena *a, const struct int_histog
     double *counts = arena_alloc_array(a, n, sizeof *counts);
     for (size_t i = 0; i < n; i++)
         counts[i] = bucket_alone(c, kept[i]);
-    *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = c->count, .sum = c->sum,
-                                     .positive = { spans, spans_n, counts, n }, .custom_values = bounds,
+    *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                     .count = c->count,
+                                     .sum = c->sum,
+                                     .positive = { spans, spans_n, counts, n },
+                                     .custom_values = bounds,
                                      .custom_values_count = c->n - 1 };
     *fh = out;
     return true;

@@ -16,19 +16,21 @@ static const struct str escaping_names[EXPFMT_ESCAPINGS] = {
 
 #define CONTENT_TYPES(head)                                                                        \
     {                                                                                              \
-        [EXPFMT_UNDERSCORES] = STR_INIT(head "; escaping=underscores"),                               \
-        [EXPFMT_UTF8] = STR_INIT(head "; escaping=allow-utf-8"),                               \
-        [EXPFMT_DOTS] = STR_INIT(head "; escaping=dots"),                                      \
-        [EXPFMT_VALUES] = STR_INIT(head "; escaping=values"),                                    \
+        [EXPFMT_UNDERSCORES] = STR_INIT(head "; escaping=underscores"),                            \
+        [EXPFMT_UTF8] = STR_INIT(head "; escaping=allow-utf-8"),                                   \
+        [EXPFMT_DOTS] = STR_INIT(head "; escaping=dots"),                                          \
+        [EXPFMT_VALUES] = STR_INIT(head "; escaping=values"),                                      \
     }
 
 static const struct format_row {
     struct str type, version;
     struct str content_types[EXPFMT_ESCAPINGS];
 } formats[] = {
-    [EXPFMT_TEXT_0_0_4] = { STR_INIT("text/plain"), STR_INIT("0.0.4"), CONTENT_TYPES("text/plain; version=0.0.4; charset=utf-8") },
+    [EXPFMT_TEXT_0_0_4] = { STR_INIT("text/plain"), STR_INIT("0.0.4"),
+                            CONTENT_TYPES("text/plain; version=0.0.4; charset=utf-8") },
     [EXPFMT_PROTOBUF] = { STR_INIT("application/vnd.google.protobuf"), STR_INIT("delimited"),
-                          CONTENT_TYPES("application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; "
+                          CONTENT_TYPES("application/vnd.google.protobuf; "
+                                        "proto=io.prometheus.client.MetricFamily; "
                                         "encoding=delimited") },
 };
 
@@ -76,7 +78,8 @@ static size_t read_ranges(struct str accept, struct range v[RANGES_MAX])
 static bool fits(const struct range *r, enum expfmt_format format)
 {
     return str_eq_nocase(r->type, formats[format].type) &&
-           (str_eq(r->version, formats[format].version) || (r->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
+           (str_eq(r->version, formats[format].version) ||
+            (r->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
 }
 
 static struct expfmt_choice choose(struct str accept, unsigned among)
@@ -90,9 +93,11 @@ static struct expfmt_choice choose(struct str accept, unsigned among)
                 escaping = (enum expfmt_escaping)e;
         for (size_t f = 0; f < ARRAY_LEN(formats); f++)
             if ((among & 1u << f) && fits(&ranges[i], (enum expfmt_format)f))
-                return (struct expfmt_choice){ (enum expfmt_format)f, escaping, formats[f].content_types[escaping] };
+                return (struct expfmt_choice){ (enum expfmt_format)f, escaping,
+                                               formats[f].content_types[escaping] };
     }
-    return (struct expfmt_choice){ EXPFMT_TEXT_0_0_4, escaping, formats[EXPFMT_TEXT_0_0_4].content_types[escaping] };
+    return (struct expfmt_choice){ EXPFMT_TEXT_0_0_4, escaping,
+                                   formats[EXPFMT_TEXT_0_0_4].content_types[escaping] };
 }
 
 struct expfmt_choice expfmt_negotiate(struct str accept)

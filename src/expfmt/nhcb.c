@@ -76,7 +76,9 @@ static enum part part_of(struct str name, struct str *family)
     static const struct {
         struct str suffix;
         enum part part;
-    } parts[] = { { STR_INIT("_bucket"), PART_BUCKET }, { STR_INIT("_sum"), PART_SUM }, { STR_INIT("_count"), PART_COUNT } };
+    } parts[] = { { STR_INIT("_bucket"), PART_BUCKET },
+                  { STR_INIT("_sum"), PART_SUM },
+                  { STR_INIT("_count"), PART_COUNT } };
     *family = name;
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
         if (str_ends(name, parts[i].suffix)) {
@@ -114,7 +116,8 @@ static void gather_exemplars(struct expfmt_parser *p)
     if (!p->has_exemplar || !expfmt_exemplar(p, &n->memory, &ls, &ignored))
         return;
     MEM_RESERVE(n->exemplars, n->exemplars_capacity, n->exemplars_n + 1);
-    n->exemplars[n->exemplars_n++] = (struct gathered_exemplar){ ls, p->exemplar_value, p->exemplar_has_t, p->exemplar_t };
+    n->exemplars[n->exemplars_n++] =
+        (struct gathered_exemplar){ ls, p->exemplar_value, p->exemplar_has_t, p->exemplar_t };
 }
 
 static void begin(struct expfmt_nhcb *n, struct str family, struct labels ls)
@@ -145,7 +148,8 @@ static bool gather(struct expfmt_parser *p, struct labels ls)
     struct str family;
     double le = 0;
     enum part part = part_of(labels_get(ls, STR("__name__")), &family);
-    if (p->type != EXPFMT_TYPE_HISTOGRAM || part == PART_NONE || !str_eq(family, buf_view(&n->type_of)))
+    if (p->type != EXPFMT_TYPE_HISTOGRAM || part == PART_NONE ||
+        !str_eq(family, buf_view(&n->type_of)))
         return false;
     if (part == PART_BUCKET && (!num_parse_f64(labels_get(ls, STR("le")), &le, NULL) || isnan(le)))
         return false;
@@ -226,7 +230,8 @@ bool nhcb_next_exemplar(struct expfmt_parser *p)
 /* ---- entries ---- */
 
 /* The current series belongs to a histogram, or ends one, or neither. *entry is what is to be shown of it. */
-static bool look_at_series(struct expfmt_parser *p, enum expfmt_entry *entry, bool *shown, struct err *err)
+static bool look_at_series(struct expfmt_parser *p, enum expfmt_entry *entry, bool *shown,
+                           struct err *err)
 {
     struct expfmt_nhcb *n = p->nhcb;
     struct labels ls;

@@ -19,7 +19,8 @@
 #define COLON  (CLASS_NAME_START | CLASS_NAME)
 
 const uint8_t expfmt_class[256] = {
-    ['a' ... 'z'] = LETTER, ['A' ... 'Z'] = LETTER, ['_'] = LETTER, ['0' ... '9'] = DIGIT, [':'] = COLON,
+    ['a' ... 'z'] = LETTER, ['A' ... 'Z'] = LETTER, ['_'] = LETTER,
+    ['0' ... '9'] = DIGIT,  [':'] = COLON,
 };
 
 struct str expfmt_type_text(enum expfmt_type t)
@@ -79,23 +80,26 @@ static struct go_quoted quote_line(const struct expfmt_parser *p, size_t from, s
 
 bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_start)
 {
-    return err_set(err, ERR_INVALID, "%s while parsing: %s", err->text, quote_line(p, line_start, p->at).text);
+    return err_set(err, ERR_INVALID, "%s while parsing: %s", err->text,
+                   quote_line(p, line_start, p->at).text);
 }
 
-bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start, const char *what)
+bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start,
+                 const char *what)
 {
     bool ended = p->at >= p->text.n; /* the texts are read as if they ended with a line end */
     size_t end = ended ? p->text.n : p->at + 1;
     char c = ended ? '\n' : p->text.p[p->at];
-    return err_set(err, ERR_INVALID, "%s, got %s (\"INVALID\") while parsing: %s", what, go_quoted(str_of(&c, 1)).text,
-                   quote_line(p, line_start, end).text);
+    return err_set(err, ERR_INVALID, "%s, got %s (\"INVALID\") while parsing: %s", what,
+                   go_quoted(str_of(&c, 1)).text, quote_line(p, line_start, end).text);
 }
 
 static void push_span(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base)
 {
     MEM_RESERVE(p->spans, p->spans_capacity, p->spans_count + 1);
-    p->spans[p->spans_count++] =
-        (struct expfmt_span){ .at = u32_from_size(from - base), .n = u32_from_size(n), .escaped = escaped };
+    p->spans[p->spans_count++] = (struct expfmt_span){ .at = u32_from_size(from - base),
+                                                       .n = u32_from_size(n),
+                                                       .escaped = escaped };
 }
 
 /* \" \\ \n undone; other backslashes stay. quote false: \" stays, too. */
@@ -184,7 +188,8 @@ bool expfmt_refuse(struct err *err, const char *before, struct str s, const char
 
 static bool float_error(struct err *err, struct str s, bool range)
 {
-    return expfmt_refuse(err, "strconv.ParseFloat: parsing", s, range ? ": value out of range" : ": invalid syntax");
+    return expfmt_refuse(err, "strconv.ParseFloat: parsing", s,
+                         range ? ": value out of range" : ": invalid syntax");
 }
 
 bool expfmt_float(struct str s, double *v, struct err *err)
@@ -223,12 +228,14 @@ static void skip_blanks(const struct expfmt_parser *p, size_t *at, bool strict)
 }
 
 /* One item: name="value", "name"="value", or a quoted metric name alone. */
-static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar, struct err *err)
+static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
+                      struct err *err)
 {
     struct str text = p->text;
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
-    if (quoted ? !skip_quoted(text, at, !strict, &escaped) : !(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
+    if (quoted ? !skip_quoted(text, at, !strict, &escaped)
+               : !(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
         p->at = *at;
         return expfmt_fail(p, err, base, "expected label name");
     }
@@ -239,9 +246,11 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     bool equal = *at < text.n && text.p[*at] == '=';
     if (!equal && quoted && !exemplar) {
         if (p->has_name)
-            return expfmt_refuse(err, "metric name already set while parsing:", str_of(text.p + base, *at - base), "");
+            return expfmt_refuse(err, "metric name already set while parsing:",
+                                 str_of(text.p + base, *at - base), "");
         p->has_name = true;
-        p->name = (struct expfmt_span){ u32_from_size(from + 1 - base), u32_from_size(name_n - 2), escaped };
+        p->name = (struct expfmt_span){ u32_from_size(from + 1 - base), u32_from_size(name_n - 2),
+                                        escaped };
         return true;
     }
     p->at = *at;
@@ -257,7 +266,8 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     if (!skip_quoted(text, at, !strict, &escaped)) {
         if (*at == from)
             return expfmt_fail(p, err, base, "expected label value");
-        return err_set(err, ERR_INVALID, "invalid UTF-8 label value: %s", go_quoted(str_sub(text, from, *at - from)).text);
+        return err_set(err, ERR_INVALID, "invalid UTF-8 label value: %s",
+                       go_quoted(str_sub(text, from, *at - from)).text);
     }
     push_span(p, from + 1, *at - from - 2, escaped, base);
     return true;
@@ -269,7 +279,9 @@ static size_t plain_until(struct str text, size_t at)
     const uint64_t each = 0x0101010101010101u;
     for (; text.n - at >= 8; at += 8) {
         uint64_t x = get_le64(text.p + at);
-        uint64_t found = (((x ^ each * '"') - each) | ((x ^ each * '\\') - each) | ((x ^ each * '\n') - each) | x) & each * 0x80;
+        uint64_t found = (((x ^ each * '"') - each) | ((x ^ each * '\\') - each) |
+                          ((x ^ each * '\n') - each) | x) &
+                         each * 0x80;
         if (found)
             return at + (size_t)__builtin_ctzll(found) / 8;
     }
@@ -283,19 +295,24 @@ static bool take_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
     size_t name = *at, equals = name;
     while (equals < text.n && expfmt_class[(uint8_t)text.p[equals]] & CLASS_LABEL)
         equals++;
-    if (!(expfmt_class[(uint8_t)text.p[name]] & CLASS_LABEL_START) || text.n - equals < 2 || memcmp(text.p + equals, "=\"", 2) != 0)
+    if (!(expfmt_class[(uint8_t)text.p[name]] & CLASS_LABEL_START) || text.n - equals < 2 ||
+        memcmp(text.p + equals, "=\"", 2) != 0)
         return false;
     size_t value = equals + 2, end = plain_until(text, value);
-    if (end == text.n || text.p[end] != '"' || end - base > UINT32_MAX || p->spans_capacity - p->spans_count < 2)
+    if (end == text.n || text.p[end] != '"' || end - base > UINT32_MAX ||
+        p->spans_capacity - p->spans_count < 2)
         return false;
-    p->spans[p->spans_count] = (struct expfmt_span){ (uint32_t)(name - base), (uint32_t)(equals - name), false };
-    p->spans[p->spans_count + 1] = (struct expfmt_span){ (uint32_t)(value - base), (uint32_t)(end - value), false };
+    p->spans[p->spans_count] =
+        (struct expfmt_span){ (uint32_t)(name - base), (uint32_t)(equals - name), false };
+    p->spans[p->spans_count + 1] =
+        (struct expfmt_span){ (uint32_t)(value - base), (uint32_t)(end - value), false };
     p->spans_count += 2;
     *at = end + 1;
     return true;
 }
 
-bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar, struct err *err)
+bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
+                   struct err *err)
 {
     struct str text = p->text;
     bool first = true;
@@ -345,7 +362,8 @@ static struct str span_text(struct arena *a, struct str base, struct expfmt_span
 }
 
 /* le of histograms and quantile of summaries read the same however they were written. */
-static struct str bound(const struct expfmt_parser *p, struct arena *a, struct str name, struct str value)
+static struct str bound(const struct expfmt_parser *p, struct arena *a, struct str name,
+                        struct str value)
 {
     double v;
     struct buf text = { 0 };
@@ -381,7 +399,9 @@ struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate)
 /* After a hit of expfmt_next_known() the spans are those of another line. */
 static bool spans_again(struct expfmt_parser *p, struct err *err)
 {
-    struct expfmt_parser again = { .syntax = p->syntax, .text = p->series, .spans = p->spans,
+    struct expfmt_parser again = { .syntax = p->syntax,
+                                   .text = p->series,
+                                   .spans = p->spans,
                                    .spans_capacity = p->spans_capacity };
     size_t at = 0;
     if (p->spans_known)
@@ -395,7 +415,8 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
         again.has_name = true;
         again.name = (struct expfmt_span){ 0, u32_from_size(name_n), false };
     }
-    bool ok = at == p->series.n || expfmt_braces(&again, &at, 0, p->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
+    bool ok = at == p->series.n ||
+              expfmt_braces(&again, &at, 0, p->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
     p->spans = again.spans;
     p->spans_capacity = again.spans_capacity;
     p->spans_count = again.spans_count;
@@ -405,17 +426,20 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
     return ok;
 }
 
-static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
+static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
+                        bool *duplicate, struct err *err)
 {
     if (!spans_again(p, err))
         return false;
     if (!p->has_name)
-        return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"", STR_ARG(p->series));
+        return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"",
+                       STR_ARG(p->series));
     struct label *v = arena_alloc_array(a, 1 + p->spans_count / 2, sizeof *v);
     size_t n = 0;
     v[n++] = (struct label){ STR("__name__"), span_text(a, p->series, p->name) };
     for (size_t i = 0; i < p->spans_count; i += 2) {
-        struct label l = { span_text(a, p->series, p->spans[i]), span_text(a, p->series, p->spans[i + 1]) };
+        struct label l = { span_text(a, p->series, p->spans[i]),
+                           span_text(a, p->series, p->spans[i + 1]) };
         l.value = bound(p, a, l.name, l.value);
         if (l.value.n || p->keep_empty)
             v[n++] = l;
@@ -425,7 +449,8 @@ static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels 
 }
 
 /* What metadata says takes the place of labels of the same names. */
-static struct labels with_type_and_unit(const struct expfmt_parser *p, struct arena *a, struct labels ls)
+static struct labels with_type_and_unit(const struct expfmt_parser *p, struct arena *a,
+                                        struct labels ls)
 {
     struct label *v = arena_alloc_array(a, ls.n + 2, sizeof *v);
     size_t n = 0;
@@ -441,7 +466,8 @@ static struct labels with_type_and_unit(const struct expfmt_parser *p, struct ar
     return expfmt_sorted(v, n, &(bool){ false });
 }
 
-bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
+bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate,
+                   struct err *err)
 {
     if (nhcb_is_giving(p)) {
         *out = labels_copy(a, nhcb_labels(p));
@@ -472,7 +498,8 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
     bool ok = expfmt_braces(&e, &at, 0, true, true, err);
     struct label *v = arena_alloc_array(a, e.spans_count / 2, sizeof *v);
     for (size_t i = 0; ok && i + 1 < e.spans_count; i += 2)
-        v[n++] = (struct label){ span_text(a, e.text, e.spans[i]), span_text(a, e.text, e.spans[i + 1]) };
+        v[n++] = (struct label){ span_text(a, e.text, e.spans[i]),
+                                 span_text(a, e.text, e.spans[i + 1]) };
     *out = expfmt_sorted(v, n, &(bool){ false });
     mem_free(e.spans);
     return ok;
@@ -507,9 +534,12 @@ bool expfmt_next_plain(struct expfmt_parser *p, enum expfmt_entry *entry, struct
 {
     entry_reset(p);
     switch (p->syntax) {
-    case EXPFMT_SYNTAX_TEXT: return text_next(p, entry, err);
-    case EXPFMT_SYNTAX_OPENMETRICS: return openmetrics_next(p, entry, err);
-    case EXPFMT_SYNTAX_PROTOBUF: return proto_next(p, entry, err);
+    case EXPFMT_SYNTAX_TEXT:
+        return text_next(p, entry, err);
+    case EXPFMT_SYNTAX_OPENMETRICS:
+        return openmetrics_next(p, entry, err);
+    case EXPFMT_SYNTAX_PROTOBUF:
+        return proto_next(p, entry, err);
     }
     return false;
 }
@@ -541,7 +571,8 @@ struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry 
 static bool goes_on_with(const struct expfmt_parser *p, struct expfmt_mark known, char end)
 {
     const char *s = p->text.p + p->at;
-    return known.n > 0 && p->text.n - p->at > known.n && s[known.n] == end && p->syntax != EXPFMT_SYNTAX_PROTOBUF && !p->nhcb &&
+    return known.n > 0 && p->text.n - p->at > known.n && s[known.n] == end &&
+           p->syntax != EXPFMT_SYNTAX_PROTOBUF && !p->nhcb &&
            str_hash(str_of(s, known.n), p->seed) == known.hash;
 }
 
@@ -557,8 +588,11 @@ bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known)
  * After Lemire, "Number Parsing at a Gigabyte per Second". */
 static inline unsigned take_digits(const char *s, uint64_t *m)
 {
-    static const uint32_t scale[] = { 1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
-    uint64_t x = get_le64(s) ^ 0x3030303030303030u, others = ((x + 0x7676767676767676u) | x) & 0x8080808080808080u;
+    static const uint32_t scale[] = {
+        1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000
+    };
+    uint64_t x = get_le64(s) ^ 0x3030303030303030u,
+             others = ((x + 0x7676767676767676u) | x) & 0x8080808080808080u;
     unsigned n = others ? (unsigned)__builtin_ctzll(others) / 8 : 8;
     x = x << (32 - 4 * n) << (32 - 4 * n);
     x = (x * 10 + (x >> 8)) & 0x00ff00ff00ff00ffu;
@@ -576,8 +610,9 @@ static inline unsigned take_sixteen_digits(const char *s, uint64_t *m)
 /* At most 15 digits and a power of ten up to 22, so that the product or quotient of two exact doubles is the nearest double. */
 bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
 {
-    static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,  1e8,  1e9,  1e10, 1e11,
-                                     1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
+    static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
+                                     1e8,  1e9,  1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
+                                     1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
     enum { DIGITS_MAX = 15, POWER_MAX = 22, LOOKED_AT_MAX = 1 + 16 + 1 + 16 + 2 + 8 + 1 };
     if (p->text.n - at < LOOKED_AT_MAX)
         return false;
@@ -595,7 +630,8 @@ bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
         power += s[1] == '-' ? -(int64_t)exponent : (int64_t)exponent;
         s += 4;
     }
-    if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX || power > POWER_MAX)
+    if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX ||
+        power > POWER_MAX)
         return false;
     double v = power < 0 ? (double)(int64_t)m / powers[-power] : (double)(int64_t)m * powers[power];
     p->value = negative ? -v : v;
@@ -626,15 +662,16 @@ bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double
     return false;
 }
 
-bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit, enum expfmt_entry *entry,
-                       struct err *err)
+bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
+                       enum expfmt_entry *entry, struct err *err)
 {
     *hit = goes_on_with(p, known, ' ');
     size_t at = p->at, after = at + known.n + 1;
     const bool plain = LIKELY(*hit) && expfmt_plain_value(p, after);
     while (*hit && after < p->text.n && p->text.p[after] == ' ')
         after++;
-    if (!*hit || after >= p->text.n || p->text.p[after] == '{') { /* the text format lets blanks stand before the labels */
+    if (!*hit || after >= p->text.n ||
+        p->text.p[after] == '{') { /* the text format lets blanks stand before the labels */
         *hit = false;
         return expfmt_next(p, entry, err);
     }

@@ -41,19 +41,20 @@ enum expfmt_entry {
     EXPFMT_COMMENT,
 };
 enum expfmt_type { /* numbers as the TSDB's metadata records have them */
-    EXPFMT_UNKNOWN,
-    EXPFMT_COUNTER,
-    EXPFMT_GAUGE,
-    EXPFMT_TYPE_HISTOGRAM,
-    EXPFMT_GAUGE_HISTOGRAM,
-    EXPFMT_SUMMARY,
-    EXPFMT_INFO,
-    EXPFMT_STATESET,
+                   EXPFMT_UNKNOWN,
+                   EXPFMT_COUNTER,
+                   EXPFMT_GAUGE,
+                   EXPFMT_TYPE_HISTOGRAM,
+                   EXPFMT_GAUGE_HISTOGRAM,
+                   EXPFMT_SUMMARY,
+                   EXPFMT_INFO,
+                   EXPFMT_STATESET,
 };
 struct str expfmt_type_text(enum expfmt_type t);
 
 #define EXPFMT_LABELS_MAX 4096
-#define EXPFMT_FARTHEST_MS 9.2e18 /* with its sign: what a timestamp of OpenMetrics beyond it is read as */
+#define EXPFMT_FARTHEST_MS                                                                         \
+    9.2e18 /* with its sign: what a timestamp of OpenMetrics beyond it is read as */
 
 /* A piece of the text: where a name or value is, and whether it has escapes. */
 struct expfmt_span {
@@ -77,18 +78,20 @@ struct expfmt_parser {
     size_t at;
     bool keep_bounds; /* set after init: le and quantile stay as they are written (backfill) */
     bool keep_empty;  /* set after init: expfmt_labels() gives labels without a value, too */
-    bool type_and_unit; /* set after init: expfmt_labels() gives __type__ and __unit__ where the page says them */
-    uint64_t seed;    /* set after init: of marks */
+    bool
+        type_and_unit; /* set after init: expfmt_labels() gives __type__ and __unit__ where the page says them */
+    uint64_t seed; /* set after init: of marks */
     /* the current entry */
     size_t entry_at;   /* where its line begins (text formats) */
     struct str series; /* as exposed: name and labels */
     double value;
     bool has_t;
-    int64_t t; /* ms */
-    struct str family; /* of metadata; unescaped */
-    struct str meta;   /* help or unit, unescaped; valid until the next entry */
+    int64_t t;             /* ms */
+    struct str family;     /* of metadata; unescaped */
+    struct str meta;       /* help or unit, unescaped; valid until the next entry */
     enum expfmt_type type; /* of the last TYPE */
-    struct str unit;       /* of the last UNIT, also one of another family, as upstream; protobuf: of the family */
+    struct str
+        unit; /* of the last UNIT, also one of another family, as upstream; protobuf: of the family */
     bool has_exemplar;
     struct str exemplar_labels; /* raw, in braces */
     double exemplar_value;
@@ -102,13 +105,14 @@ struct expfmt_parser {
     struct expfmt_span *spans; /* name, value, name, value ... */
     size_t spans_count, spans_capacity;
     bool spans_known; /* false after expfmt_next_known() hit: parsed again when asked for */
-    bool torn; /* OpenMetrics: the next entry is an error */
+    bool torn;        /* OpenMetrics: the next entry is an error */
     struct buf scratch;
     struct expfmt_proto *proto;
     struct expfmt_nhcb *nhcb; /* NULL: off */
 };
 
-void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax, struct str text); /* *p zeroed or used before */
+void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax,
+                        struct str text); /* *p zeroed or used before */
 void expfmt_parser_deinit(struct expfmt_parser *p);
 /* Protobuf: read native histograms as such (else only their classic part), and both if both are there. */
 void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classic);
@@ -121,8 +125,8 @@ void expfmt_parser_nhcb(struct expfmt_parser *p, bool keep_classic);
 MUST_CHECK bool expfmt_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
 /* As expfmt_next; if the text goes on with a series of this mark and then a value, the series is not looked at again and
  * *hit is true. Protobuf: never. */
-MUST_CHECK bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit, enum expfmt_entry *entry,
-                                  struct err *err);
+MUST_CHECK bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
+                                  enum expfmt_entry *entry, struct err *err);
 /* The same for nearly every line, which has a plain number and nothing else: it is passed over, and does not become the current entry.
  * Setting p->at back undoes that. Text formats only, and not with expfmt_parser_nhcb(). */
 bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double *value);
@@ -134,9 +138,11 @@ struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry 
 /* Labels of the current series: sorted by name, empty values dropped, __name__ among them, bounds (le, quantile) of
  * histograms and summaries in OpenMetrics form. Texts are slices of the body or in the arena. *duplicate: a name is there
  * twice (the set then has both). ERR_INVALID can only be "metric name not set". */
-MUST_CHECK bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err);
+MUST_CHECK bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
+                              bool *duplicate, struct err *err);
 /* Labels of the current exemplar; sorted, not empty-stripped. */
-MUST_CHECK bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err);
+MUST_CHECK bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out,
+                                struct err *err);
 /* Protobuf histograms carry several exemplars: the next one of the current entry becomes the current exemplar. Text: false
  * after the first. */
 bool expfmt_next_exemplar(struct expfmt_parser *p);

@@ -37,7 +37,8 @@ static bool take_seconds(struct expfmt_parser *p, size_t line, int64_t *ms, stru
         return expfmt_fail_in(p, err, line);
     if (isnan(s) || isinf(s))
         return err_set(err, ERR_INVALID, "invalid timestamp %.*s", STR_ARG(token));
-    *ms = (int64_t)fmax(-EXPFMT_FARTHEST_MS, fmin(s * 1000, EXPFMT_FARTHEST_MS)); /* costs its sample, not the page */
+    *ms = (int64_t)fmax(-EXPFMT_FARTHEST_MS,
+                        fmin(s * 1000, EXPFMT_FARTHEST_MS)); /* costs its sample, not the page */
     return true;
 }
 
@@ -85,7 +86,8 @@ bool openmetrics_rest(struct expfmt_parser *p, struct err *err)
         return expfmt_fail(p, err, line, "expected timestamp, new record or exemplar");
     if (peek(p) == '#')
         return take_exemplar(p, line, err);
-    if (peek(p) == '\n' || peek(p) == ' ') { /* upstream takes the line for ended, and stumbles over the next one */
+    if (peek(p) == '\n' ||
+        peek(p) == ' ') { /* upstream takes the line for ended, and stumbles over the next one */
         p->torn = true;
         return true;
     }
@@ -153,7 +155,8 @@ static bool check_unit(const struct expfmt_parser *p, struct str unit, struct er
 {
     struct str m = p->family;
     if (unit.n && (!str_ends(m, unit) || m.n < unit.n + 1 || m.p[m.n - unit.n - 1] != '_'))
-        return err_set(err, ERR_INVALID, "unit \"%.*s\" not a suffix of metric \"%.*s\"", STR_ARG(unit), STR_ARG(m));
+        return err_set(err, ERR_INVALID, "unit \"%.*s\" not a suffix of metric \"%.*s\"",
+                       STR_ARG(unit), STR_ARG(m));
     return true;
 }
 
@@ -189,7 +192,8 @@ static bool take_metadata(struct expfmt_parser *p, enum expfmt_entry *entry, str
 static bool refuse_torn(const struct expfmt_parser *p, struct err *err)
 {
     struct go_quoted got = go_quoted(str_sub(p->text, p->at, 2));
-    return err_set(err, ERR_INVALID, "expected a valid start token, got %s (\"%s\") while parsing: %s", got.text,
+    return err_set(err, ERR_INVALID,
+                   "expected a valid start token, got %s (\"%s\") while parsing: %s", got.text,
                    peek(p) == '\n' ? "LINEBREAK" : "TIMESTAMP", got.text);
 }
 

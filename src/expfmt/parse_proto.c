@@ -18,7 +18,7 @@
 enum proto_kind { ITEM_VALUE, ITEM_NATIVE };
 struct item { /* one entry of a metric */
     enum proto_kind kind;
-    struct str suffix;         /* after the family's name */
+    struct str suffix;             /* after the family's name */
     struct str extra, extra_value; /* le or quantile; extra.n == 0: none */
     double value;
     const struct str *exemplars; /* messages */
@@ -88,7 +88,8 @@ static bool damaged(struct err *err)
 
 /* ---- families ---- */
 
-static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *more, struct err *err)
+static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *more,
+                        struct err *err)
 {
     struct str rest = str_from(p->text, p->at);
     uint64_t n;
@@ -101,8 +102,10 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
         return err_set(err, ERR_INVALID, "clientpb: invalid encoded length");
     size_t before = p->text.n - p->at, prefix = before - rest.n;
     if (n > rest.n)
-        return err_set(err, ERR_INVALID, "clientpb: insufficient length of buffer, expected at least %llu bytes, got %zu bytes",
-                       (unsigned long long)n + prefix, before);
+        return err_set(
+            err, ERR_INVALID,
+            "clientpb: insufficient length of buffer, expected at least %llu bytes, got %zu bytes",
+            (unsigned long long)n + prefix, before);
     p->at = p->text.n - rest.n + (size_t)n;
     m->name = m->help = m->unit = STR_EMPTY;
     m->type = PB_COUNTER;
@@ -111,15 +114,24 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
     pb_reader_init(&r, str_of(rest.p, (size_t)n));
     while (pb_next(&r, &f)) {
         switch (f.number) {
-        case 1: m->name = f.bytes; break;
-        case 2: m->help = f.bytes; break;
-        case 3: m->type = f.value; break;
-        case 5: m->unit = f.bytes; break;
+        case 1:
+            m->name = f.bytes;
+            break;
+        case 2:
+            m->help = f.bytes;
+            break;
+        case 3:
+            m->type = f.value;
+            break;
+        case 5:
+            m->unit = f.bytes;
+            break;
         case 4:
             MEM_RESERVE(m->metrics, m->metrics_capacity, m->metrics_count + 1);
             m->metrics[m->metrics_count++] = f.bytes;
             break;
-        default: break;
+        default:
+            break;
         }
     }
     m->stage = STAGE_HELP;
@@ -130,12 +142,18 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
 static enum expfmt_type type_of(const struct expfmt_proto *m)
 {
     switch (m->type) {
-    case PB_COUNTER: return EXPFMT_COUNTER;
-    case PB_GAUGE: return EXPFMT_GAUGE;
-    case PB_SUMMARY: return EXPFMT_SUMMARY;
-    case PB_HISTOGRAM: return EXPFMT_TYPE_HISTOGRAM;
-    case PB_GAUGE_HISTOGRAM: return EXPFMT_GAUGE_HISTOGRAM;
-    default: return EXPFMT_UNKNOWN;
+    case PB_COUNTER:
+        return EXPFMT_COUNTER;
+    case PB_GAUGE:
+        return EXPFMT_GAUGE;
+    case PB_SUMMARY:
+        return EXPFMT_SUMMARY;
+    case PB_HISTOGRAM:
+        return EXPFMT_TYPE_HISTOGRAM;
+    case PB_GAUGE_HISTOGRAM:
+        return EXPFMT_GAUGE_HISTOGRAM;
+    default:
+        return EXPFMT_UNKNOWN;
     }
 }
 
@@ -244,8 +262,10 @@ static void raw_init(struct raw_histogram *h, struct arena *a, struct str messag
     for (int side = 0; side < 2; side++) {
         const size_t spans = side ? 9 : 12, deltas = spans + 1, counts = spans + 2;
         h->spans[side] = arena_alloc_array(a, fields[spans], sizeof *h->spans[side]);
-        h->deltas[side] = arena_alloc_array(a, fields[deltas] + bytes[deltas], sizeof *h->deltas[side]);
-        h->counts[side] = arena_alloc_array(a, fields[counts] + bytes[counts] / 8, sizeof *h->counts[side]);
+        h->deltas[side] =
+            arena_alloc_array(a, fields[deltas] + bytes[deltas], sizeof *h->deltas[side]);
+        h->counts[side] =
+            arena_alloc_array(a, fields[counts] + bytes[counts] / 8, sizeof *h->counts[side]);
     }
 }
 
@@ -291,22 +311,53 @@ static bool read_raw(struct str message, struct arena *a, struct raw_histogram *
     pb_reader_init(&r, message);
     while (!failed && pb_next(&r, &f)) {
         switch (f.number) {
-        case 1: h->count = pb_u64(&f); break;
-        case 2: h->sum = pb_f64(&f); break;
-        case 3: h->buckets[h->buckets_count++] = f.bytes; break;
-        case 4: h->count_float = pb_f64(&f); break;
-        case 5: h->schema = pb_s64(&f); break;
-        case 6: h->zero_threshold = pb_f64(&f); break;
-        case 7: h->zero_count = pb_u64(&f); break;
-        case 8: h->zero_count_float = pb_f64(&f); break;
-        case 9: failed = !read_span(f.bytes, &h->spans[1][h->spans_count[1]++]); break;
-        case 10: read_delta(h, 1, &f, &failed); break;
-        case 11: read_count(h, 1, &f, &failed); break;
-        case 12: failed = !read_span(f.bytes, &h->spans[0][h->spans_count[0]++]); break;
-        case 13: read_delta(h, 0, &f, &failed); break;
-        case 14: read_count(h, 0, &f, &failed); break;
-        case 16: h->exemplars[h->exemplars_count++] = f.bytes; break;
-        default: break;
+        case 1:
+            h->count = pb_u64(&f);
+            break;
+        case 2:
+            h->sum = pb_f64(&f);
+            break;
+        case 3:
+            h->buckets[h->buckets_count++] = f.bytes;
+            break;
+        case 4:
+            h->count_float = pb_f64(&f);
+            break;
+        case 5:
+            h->schema = pb_s64(&f);
+            break;
+        case 6:
+            h->zero_threshold = pb_f64(&f);
+            break;
+        case 7:
+            h->zero_count = pb_u64(&f);
+            break;
+        case 8:
+            h->zero_count_float = pb_f64(&f);
+            break;
+        case 9:
+            failed = !read_span(f.bytes, &h->spans[1][h->spans_count[1]++]);
+            break;
+        case 10:
+            read_delta(h, 1, &f, &failed);
+            break;
+        case 11:
+            read_count(h, 1, &f, &failed);
+            break;
+        case 12:
+            failed = !read_span(f.bytes, &h->spans[0][h->spans_count[0]++]);
+            break;
+        case 13:
+            read_delta(h, 0, &f, &failed);
+            break;
+        case 14:
+            read_count(h, 0, &f, &failed);
+            break;
+        case 16:
+            h->exemplars[h->exemplars_count++] = f.bytes;
+            break;
+        default:
+            break;
         }
     }
     return (!failed && !r.failed) || damaged(err);
@@ -314,7 +365,8 @@ static bool read_raw(struct str message, struct arena *a, struct raw_histogram *
 
 static bool is_native(const struct raw_histogram *h)
 {
-    return h->spans_count[0] > 0 || h->spans_count[1] > 0 || h->zero_threshold > 0 || h->zero_count > 0;
+    return h->spans_count[0] > 0 || h->spans_count[1] > 0 || h->zero_threshold > 0 ||
+           h->zero_count > 0;
 }
 
 static void make_native(struct expfmt_proto *m, const struct raw_histogram *h)
@@ -415,7 +467,8 @@ static bool push_native(struct expfmt_proto *m, const struct raw_histogram *h, s
         if (!read_raw_bucket(h->buckets[k], &b, err))
             return false;
         if (b.exemplar.p)
-            h->exemplars[i->exemplars_count++] = b.exemplar; /* raw_init() made as much room as for buckets */
+            h->exemplars[i->exemplars_count++] =
+                b.exemplar; /* raw_init() made as much room as for buckets */
     }
     return true;
 }
@@ -459,7 +512,8 @@ static bool read_histogram(struct expfmt_proto *m, struct str message, struct er
     if (native && !(m->keep_classic && h.buckets_count > 0))
         return true;
     bool convert = m->to_nhcb && !native;
-    return ((convert && !m->keep_classic) || push_classic(m, &h, err)) && (!convert || push_converted(m, &h, err));
+    return ((convert && !m->keep_classic) || push_classic(m, &h, err)) &&
+           (!convert || push_converted(m, &h, err));
 }
 
 static bool read_pair(struct str message, struct label *l)
@@ -479,8 +533,10 @@ static bool read_pair(struct str message, struct label *l)
 
 static bool read_metric(struct expfmt_proto *m, struct str message, struct err *err)
 {
-    static const uint32_t body_of[] = { [PB_COUNTER] = 3, [PB_GAUGE] = 2, [PB_SUMMARY] = 4, [PB_UNTYPED] = 5,
-                                        [PB_HISTOGRAM] = 7, [PB_GAUGE_HISTOGRAM] = 7 };
+    static const uint32_t body_of[] = {
+        [PB_COUNTER] = 3, [PB_GAUGE] = 2,     [PB_SUMMARY] = 4,
+        [PB_UNTYPED] = 5, [PB_HISTOGRAM] = 7, [PB_GAUGE_HISTOGRAM] = 7
+    };
     struct pb_reader r;
     struct pb_field f;
     struct str body = STR_EMPTY;
@@ -507,11 +563,15 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     m->unsearched = body;
     m->start = 0;
     switch (m->type) {
-    case PB_COUNTER: return read_simple(m, body, true, err);
-    case PB_SUMMARY: return read_summary(m, body, err);
+    case PB_COUNTER:
+        return read_simple(m, body, true, err);
+    case PB_SUMMARY:
+        return read_summary(m, body, err);
     case PB_HISTOGRAM:
-    case PB_GAUGE_HISTOGRAM: return read_histogram(m, body, err);
-    default: return read_simple(m, body, false, err);
+    case PB_GAUGE_HISTOGRAM:
+        return read_histogram(m, body, err);
+    default:
+        return read_simple(m, body, false, err);
     }
 }
 
@@ -525,7 +585,9 @@ static int64_t read_time_ms(struct str message)
 
 int64_t proto_start(struct expfmt_parser *p)
 {
-    static const uint32_t field_of[] = { [PB_COUNTER] = 3, [PB_SUMMARY] = 4, [PB_HISTOGRAM] = 15, [PB_GAUGE_HISTOGRAM] = 15 };
+    static const uint32_t field_of[] = {
+        [PB_COUNTER] = 3, [PB_SUMMARY] = 4, [PB_HISTOGRAM] = 15, [PB_GAUGE_HISTOGRAM] = 15
+    };
     struct expfmt_proto *m = p->proto;
     struct pb_reader r;
     struct pb_field f;
@@ -577,7 +639,8 @@ bool proto_next_exemplar(struct expfmt_parser *p)
     const struct item *i = &m->items[m->item_at - 1];
     while (m->exemplar_at < i->exemplars_count) {
         bool good = read_exemplar(p, i->exemplars[m->exemplar_at++]);
-        if (good && (i->kind == ITEM_VALUE || p->exemplar_has_t)) /* native: only those that say when */
+        if (good &&
+            (i->kind == ITEM_VALUE || p->exemplar_has_t)) /* native: only those that say when */
             return true;
     }
     p->has_exemplar = false;
@@ -662,7 +725,8 @@ struct labels proto_labels(struct expfmt_parser *p, struct arena *a, bool *dupli
     const struct item *i = &m->items[m->item_at - 1];
     struct label *v = arena_alloc_array(a, m->labels_count + 2, sizeof *v);
     size_t n = 0;
-    v[n++] = (struct label){ STR("__name__"), arena_printf(a, "%.*s%.*s", STR_ARG(m->name), STR_ARG(i->suffix)) };
+    v[n++] = (struct label){ STR("__name__"),
+                             arena_printf(a, "%.*s%.*s", STR_ARG(m->name), STR_ARG(i->suffix)) };
     for (size_t k = 0; k < m->labels_count; k++) {
         if (m->labels[k].value.n || p->keep_empty)
             v[n++] = m->labels[k];

@@ -39,7 +39,8 @@ static bool take_time(struct expfmt_parser *p, size_t line, struct err *err)
         return expfmt_fail(p, err, line, "expected timestamp or new record");
     struct str digits = str_of(p->text.p + from, p->at - from);
     if (!num_parse_i64(digits, 10, &p->t))
-        return err_set(err, ERR_INVALID, "strconv.ParseInt: parsing \"%.*s\": value out of range", STR_ARG(digits)) ||
+        return err_set(err, ERR_INVALID, "strconv.ParseInt: parsing \"%.*s\": value out of range",
+                       STR_ARG(digits)) ||
                expfmt_fail_in(p, err, line);
     p->has_t = true;
     skip_blanks(p);
@@ -55,7 +56,8 @@ bool text_rest(struct expfmt_parser *p, struct err *err)
     size_t from = p->at;
     if (expfmt_plain_value(p, from))
         return true;
-    while (p->at < p->text.n && !is_blank(p->text.p[p->at]) && p->text.p[p->at] != '\n' && p->text.p[p->at] != '{')
+    while (p->at < p->text.n && !is_blank(p->text.p[p->at]) && p->text.p[p->at] != '\n' &&
+           p->text.p[p->at] != '{')
         p->at++;
     if (p->at == from)
         return expfmt_fail(p, err, line, "expected value after metric");
@@ -132,7 +134,7 @@ static bool take_type(struct expfmt_parser *p, struct err *err)
         struct str word;
         enum expfmt_type type;
     } types[] = {
-        { STR_INIT("counter"), EXPFMT_COUNTER }, { STR_INIT("gauge"), EXPFMT_GAUGE },
+        { STR_INIT("counter"), EXPFMT_COUNTER },          { STR_INIT("gauge"), EXPFMT_GAUGE },
         { STR_INIT("histogram"), EXPFMT_TYPE_HISTOGRAM }, { STR_INIT("summary"), EXPFMT_SUMMARY },
         { STR_INIT("untyped"), EXPFMT_UNKNOWN },
     };
@@ -146,7 +148,8 @@ static bool take_type(struct expfmt_parser *p, struct err *err)
     return expfmt_refuse(err, "invalid metric type", text, "");
 }
 
-static bool take_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry *entry, struct err *err)
+static bool take_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry *entry,
+                         struct err *err)
 {
     p->at++;
     size_t after = p->at;
@@ -171,7 +174,8 @@ bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *er
     for (;;) {
         line = p->at;
         skip_blanks(p);
-        if (p->at >= p->text.n || p->text.p[p->at] == '\0') { /* a C string that was sent with its end */
+        if (p->at >= p->text.n ||
+            p->text.p[p->at] == '\0') { /* a C string that was sent with its end */
             *entry = EXPFMT_END;
             return true;
         }

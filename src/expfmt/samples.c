@@ -37,7 +37,8 @@ static void write_name(const struct expfmt_samples *w, struct buf *b, struct str
         buf_c(b, "U__");
     for (size_t i = 0, n; i < name.n; i += n) {
         rune r = utf8_decode(str_from(name, i), &n);
-        bool classic = r == '_' || r == ':' || (r < 128 && (ascii_is_alpha((char)r) || (ascii_is_digit((char)r) && i > 0)));
+        bool classic = r == '_' || r == ':' ||
+                       (r < 128 && (ascii_is_alpha((char)r) || (ascii_is_digit((char)r) && i > 0)));
         escape_rune(b, r, classic, how);
     }
 }
@@ -59,7 +60,8 @@ static void write_text_name(const struct expfmt_samples *w, struct str name, con
     buf_byte(w->out, '"');
 }
 
-static void write_line(const struct expfmt_samples *w, const struct expfmt_sample *s, const char *suffix, const double *le, double v)
+static void write_line(const struct expfmt_samples *w, const struct expfmt_sample *s,
+                       const char *suffix, const double *le, double v)
 {
     struct buf *b = w->out;
     char separator = '{';
@@ -109,7 +111,8 @@ static void bounds_start(struct bounds *x, const struct float_histogram *h)
 
 static double bounds_next(struct bounds *x, size_t i)
 {
-    for (; x->there && x->bucket.index <= (int32_t)i; x->there = histogram_walk_next(&x->walk, &x->bucket))
+    for (; x->there && x->bucket.index <= (int32_t)i;
+         x->there = histogram_walk_next(&x->walk, &x->bucket))
         x->sum += x->bucket.count;
     return x->sum;
 }
@@ -133,7 +136,8 @@ static void write_text(const struct expfmt_samples *w, const struct expfmt_sampl
 
 /* ---- protobuf: io.prometheus.client ---- */
 
-static void write_side(struct buf *b, const struct float_side *side, uint32_t span_field, uint32_t count_field)
+static void write_side(struct buf *b, const struct float_side *side, uint32_t span_field,
+                       uint32_t count_field)
 {
     for (size_t i = 0; i < side->spans_count; i++) {
         size_t mark = pb_begin(b, span_field);
@@ -223,7 +227,9 @@ void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s)
     bool protobuf = w->choice.format == EXPFMT_PROTOBUF;
     if (s->name.n == 0 || (s->h && s->h->schema != HISTOGRAM_SCHEMA_CUSTOM && !protobuf))
         return;
-    int type = !s->h ? TYPE_UNTYPED : s->h->hint == RESET_GAUGE ? TYPE_GAUGE_HISTOGRAM : TYPE_HISTOGRAM;
+    int type = !s->h                       ? TYPE_UNTYPED
+               : s->h->hint == RESET_GAUGE ? TYPE_GAUGE_HISTOGRAM
+                                           : TYPE_HISTOGRAM;
     if (!str_eq(s->name, w->family) || type != w->type) {
         end_family(w);
         start_family(w, s->name, type);

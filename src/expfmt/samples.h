@@ -29,7 +29,8 @@ struct expfmt_samples {
     size_t mark;
     struct buf name;
 };
-void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s); /* s->name is valid until the end */
+void expfmt_samples_put(struct expfmt_samples *w,
+                        const struct expfmt_sample *s); /* s->name is valid until the end */
 void expfmt_samples_end(struct expfmt_samples *w);
 
 #endif

@@ -23,7 +23,9 @@ void expfmt_starts_deinit(struct expfmt_starts *s)
 
 static struct str family_of(struct str name)
 {
-    static const struct str endings[] = { STR_INIT("_created"), STR_INIT("_total"), STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum") };
+    static const struct str endings[] = { STR_INIT("_created"), STR_INIT("_total"),
+                                          STR_INIT("_bucket"), STR_INIT("_count"),
+                                          STR_INIT("_sum") };
     for (size_t i = 0; i < ARRAY_LEN(endings); i++)
         if (str_ends(name, endings[i]))
             return str_sub(name, 0, name.n - endings[i].n);
@@ -31,16 +33,21 @@ static struct str family_of(struct str name)
 }
 
 /* False: the entry is of a kind that has no start. */
-static bool identify(struct expfmt_starts *s, struct expfmt_parser *p, uint64_t *metric, bool *is_created)
+static bool identify(struct expfmt_starts *s, struct expfmt_parser *p, uint64_t *metric,
+                     bool *is_created)
 {
-    const bool converted = p->h || p->fh; /* of a classic histogram; the parser may be in the next family already */
+    const bool converted =
+        p->h || p->fh; /* of a classic histogram; the parser may be in the next family already */
     const enum expfmt_type type = converted ? EXPFMT_TYPE_HISTOGRAM : p->type;
-    const struct str bound = type == EXPFMT_SUMMARY ? STR("quantile") : type == EXPFMT_TYPE_HISTOGRAM ? STR("le") : STR_EMPTY;
+    const struct str bound = type == EXPFMT_SUMMARY          ? STR("quantile")
+                             : type == EXPFMT_TYPE_HISTOGRAM ? STR("le")
+                                                             : STR_EMPTY;
     struct err ignored = { 0 };
     struct labels ls;
     bool duplicate;
     arena_reset(&s->line);
-    if ((type != EXPFMT_COUNTER && bound.n == 0) || !expfmt_labels(p, &s->line, &ls, &duplicate, &ignored))
+    if ((type != EXPFMT_COUNTER && bound.n == 0) ||
+        !expfmt_labels(p, &s->line, &ls, &duplicate, &ignored))
         return false;
     struct str name = labels_get(ls, STR("__name__"));
     bool is_bare = converted || (type == EXPFMT_SUMMARY && labels_has(ls, bound));

@@ -49,8 +49,9 @@ void expfmt_write_float(struct buf *b, double v)
 static void write_header(const struct writer *w)
 {
     static const char *const types[] = {
-        [METRIC_COUNTER] = " counter\n",     [METRIC_FCOUNTER] = " counter\n", [METRIC_GAUGE] = " gauge\n",
-        [METRIC_HISTOGRAM] = " histogram\n", [METRIC_SUMMARY] = " summary\n",
+        [METRIC_COUNTER] = " counter\n", [METRIC_FCOUNTER] = " counter\n",
+        [METRIC_GAUGE] = " gauge\n",     [METRIC_HISTOGRAM] = " histogram\n",
+        [METRIC_SUMMARY] = " summary\n",
     };
     const struct str name = str_c(w->family->name);
     buf_str(w->out, STR("# HELP "));
@@ -135,7 +136,8 @@ static void write_histogram(struct writer *w, const struct histogram *h)
         if (w->sample->desc->type == METRIC_HISTOGRAM)
             write_line(w, "_bucket", &bound, (double)count);
     }
-    write_line(w, "_sum", NULL, f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
+    write_line(w, "_sum", NULL,
+               f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
     write_line(w, "_count", NULL, (double)count);
 }
 

@@ -15,12 +15,19 @@ enum expfmt_format {
     EXPFMT_PROTOBUF, /* delimited messages */
 };
 /* What becomes of names that are none for the classic formats. */
-enum expfmt_escaping { EXPFMT_UNDERSCORES, EXPFMT_UTF8, EXPFMT_DOTS, EXPFMT_VALUES, EXPFMT_ESCAPINGS };
+enum expfmt_escaping {
+    EXPFMT_UNDERSCORES,
+    EXPFMT_UTF8,
+    EXPFMT_DOTS,
+    EXPFMT_VALUES,
+    EXPFMT_ESCAPINGS
+};
 
 struct expfmt_choice {
     enum expfmt_format format;
     enum expfmt_escaping escaping;
-    struct str content_type; /* static: "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" */
+    struct str
+        content_type; /* static: "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" */
 };
 /* What to answer to this Accept header (empty: text 0.0.4): the client's best by q, ties in its order. The escaping it
  * asks for is echoed; all our names are classic, so it changes nothing else. The first always chooses the text, the second

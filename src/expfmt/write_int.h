@@ -4,7 +4,8 @@
 
 #include "base/buf.h"
 
-void expfmt_write_escaped(struct buf *b, struct str s, bool quotes); /* \ and line ends; " only with `quotes` */
+void expfmt_write_escaped(struct buf *b, struct str s,
+                          bool quotes); /* \ and line ends; " only with `quotes` */
 void expfmt_write_float(struct buf *b, double v);
 
 #endif

@@ -30,7 +30,7 @@ struct alerting_config {
 extern const struct bind_type alerting_config_bind;
 
 /* Compiles relabeling for the names that `global` allows and makes paths below `base` absolute. */
-MUST_CHECK bool alerting_config_finish(struct alerting_config *c, enum name_validation names, struct str base,
-                                       struct arena *a, struct err *err);
+MUST_CHECK bool alerting_config_finish(struct alerting_config *c, enum name_validation names,
+                                       struct str base, struct arena *a, struct err *err);
 
 #endif

@@ -16,13 +16,15 @@ static struct labels with_external(struct arena *a, struct labels ls, struct lab
     return labels_normalize(v, n); /* the alert's own are last: they stay */
 }
 
-size_t forward_relabel(const struct relabel_rule *rules, size_t rules_count, struct labels external, struct arena *a,
-                       const struct alert_spec *alerts, size_t n, struct alert_spec *out)
+size_t forward_relabel(const struct relabel_rule *rules, size_t rules_count, struct labels external,
+                       struct arena *a, const struct alert_spec *alerts, size_t n,
+                       struct alert_spec *out)
 {
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
         out[kept] = alerts[i];
-        if (relabel_apply(rules, rules_count, with_external(a, alerts[i].labels, external), a, &out[kept].labels))
+        if (relabel_apply(rules, rules_count, with_external(a, alerts[i].labels, external), a,
+                          &out[kept].labels))
             kept++;
     }
     return kept;

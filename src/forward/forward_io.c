@@ -22,9 +22,10 @@ struct forward_stats {
 
 struct section {
     struct str name; /* "config-0" */
-    const struct alertmanager_config *config, *next; /* F3; config is NULL until discovery has spoken */
-    void *owner;                   /* of config; next is the forward_io's owner's */
-    struct arena arena;            /* of places */
+    const struct alertmanager_config *config,
+        *next;          /* F3; config is NULL until discovery has spoken */
+    void *owner;        /* of config; next is the forward_io's owner's */
+    struct arena arena; /* of places */
     struct forward_places places;
 };
 
@@ -61,37 +62,57 @@ struct forward_io {
     struct forward_stats stats;
 };
 
-static const double latency_bounds[] = { 0.01, 0.1, 1, 10 }, latency_quantiles[] = { 0.5, 0.9, 0.99 };
+static const double latency_bounds[] = { 0.01, 0.1, 1, 10 },
+                    latency_quantiles[] = { 0.5, 0.9, 0.99 };
 
-#define PLACE_VEC(kind, field, name, help) METRIC_VEC(kind, struct forward_stats, field, name, help, "alertmanager")
+#define PLACE_VEC(kind, field, name, help)                                                         \
+    METRIC_VEC(kind, struct forward_stats, field, name, help, "alertmanager")
 
 static const struct metric_desc metrics[] = {
     METRIC_QUANTILES_VEC(struct forward_stats, latency, "prometheus_notifications_latency_seconds",
-                         "Response time of an Alertmanager to a batch of alerts, as a summary.", "alertmanager", latency_quantiles),
-    METRIC_HIST_VEC(struct forward_stats, latency_histogram, "prometheus_notifications_latency_histogram_seconds",
-                    "Response time of an Alertmanager to a batch of alerts, as a histogram.", "alertmanager", latency_bounds),
-    PLACE_VEC(COUNTER, errors, "prometheus_notifications_errors_total", "Alerts in requests to an Alertmanager that failed."),
-    PLACE_VEC(COUNTER, sent, "prometheus_notifications_sent_total", "Alerts posted to an Alertmanager."),
+                         "Response time of an Alertmanager to a batch of alerts, as a summary.",
+                         "alertmanager", latency_quantiles),
+    METRIC_HIST_VEC(struct forward_stats, latency_histogram,
+                    "prometheus_notifications_latency_histogram_seconds",
+                    "Response time of an Alertmanager to a batch of alerts, as a histogram.",
+                    "alertmanager", latency_bounds),
+    PLACE_VEC(COUNTER, errors, "prometheus_notifications_errors_total",
+              "Alerts in requests to an Alertmanager that failed."),
+    PLACE_VEC(COUNTER, sent, "prometheus_notifications_sent_total",
+              "Alerts posted to an Alertmanager."),
     PLACE_VEC(COUNTER, dropped, "prometheus_notifications_dropped_total",
-              "Alerts that did not reach an Alertmanager because its queue overflowed or the request failed."),
-    PLACE_VEC(GAUGE, queue_length, "prometheus_notifications_queue_length", "Alerts waiting to be posted to an Alertmanager."),
+              "Alerts that did not reach an Alertmanager because its queue overflowed or the "
+              "request failed."),
+    PLACE_VEC(GAUGE, queue_length, "prometheus_notifications_queue_length",
+              "Alerts waiting to be posted to an Alertmanager."),
     METRIC(GAUGE, struct forward_stats, queue_capacity, "prometheus_notifications_queue_capacity",
            "Alerts that the queue for each Alertmanager can hold."),
-    METRIC(GAUGE, struct forward_stats, discovered, "prometheus_notifications_alertmanagers_discovered",
+    METRIC(GAUGE, struct forward_stats, discovered,
+           "prometheus_notifications_alertmanagers_discovered",
            "Alertmanagers to which alerts are currently sent."),
 };
 
 /* The same under other names: thanos pkg/alert/alert.go. */
 static const struct metric_desc ruler_metrics[] = {
-    METRIC(COUNTER, struct forward_stats, pushed, "thanos_alert_queue_alerts_pushed_total", "Alerts added to the queues of all Alertmanagers."),
-    METRIC(COUNTER, struct forward_stats, popped, "thanos_alert_queue_alerts_popped_total", "Alerts removed from the queues of all Alertmanagers for sending."),
-    METRIC(COUNTER, struct forward_stats, overflown, "thanos_alert_queue_alerts_dropped_total", "Alerts lost because a queue overflowed."),
-    METRIC(GAUGE, struct forward_stats, queue_capacity, "thanos_alert_queue_capacity", "Alerts that the queue for each Alertmanager can hold."),
-    PLACE_VEC(GAUGE, queue_length, "thanos_alert_queue_length", "Alerts waiting to be posted to an Alertmanager."),
-    PLACE_VEC(COUNTER, sent, "thanos_alert_sender_alerts_sent_total", "Alerts posted to an Alertmanager."),
-    PLACE_VEC(COUNTER, errors, "thanos_alert_sender_errors_total", "Alerts in requests to an Alertmanager that failed."),
-    METRIC(COUNTER, struct forward_stats, untold, "thanos_alert_sender_alerts_dropped_total", "Alerts that no Alertmanager accepted."),
-    METRIC_HIST_VEC(struct forward_stats, latency_histogram, "thanos_alert_sender_latency_seconds", "Response time of an Alertmanager to a batch of alerts.", "alertmanager", latency_bounds),
+    METRIC(COUNTER, struct forward_stats, pushed, "thanos_alert_queue_alerts_pushed_total",
+           "Alerts added to the queues of all Alertmanagers."),
+    METRIC(COUNTER, struct forward_stats, popped, "thanos_alert_queue_alerts_popped_total",
+           "Alerts removed from the queues of all Alertmanagers for sending."),
+    METRIC(COUNTER, struct forward_stats, overflown, "thanos_alert_queue_alerts_dropped_total",
+           "Alerts lost because a queue overflowed."),
+    METRIC(GAUGE, struct forward_stats, queue_capacity, "thanos_alert_queue_capacity",
+           "Alerts that the queue for each Alertmanager can hold."),
+    PLACE_VEC(GAUGE, queue_length, "thanos_alert_queue_length",
+              "Alerts waiting to be posted to an Alertmanager."),
+    PLACE_VEC(COUNTER, sent, "thanos_alert_sender_alerts_sent_total",
+              "Alerts posted to an Alertmanager."),
+    PLACE_VEC(COUNTER, errors, "thanos_alert_sender_errors_total",
+              "Alerts in requests to an Alertmanager that failed."),
+    METRIC(COUNTER, struct forward_stats, untold, "thanos_alert_sender_alerts_dropped_total",
+           "Alerts that no Alertmanager accepted."),
+    METRIC_HIST_VEC(struct forward_stats, latency_histogram, "thanos_alert_sender_latency_seconds",
+                    "Response time of an Alertmanager to a batch of alerts.", "alertmanager",
+                    latency_bounds),
 };
 
 /* Either owner may be NULL. */
@@ -109,7 +130,7 @@ static void hold(struct forward_io *f, void **held, void *owner)
 static void place_configure(struct place *p)
 {
     struct forward_io *f = p->io;
-    ASSERT(!p->leaving && !p->sending); /* F1, F2 */
+    ASSERT(!p->leaving && !p->sending);                                       /* F1, F2 */
     ASSERT(p->section < f->sections_count && f->sections[p->section].config); /* F3 */
     hold(f, &p->owner, f->sections[p->section].owner);
     p->config = f->sections[p->section].config;
@@ -143,7 +164,8 @@ static void place_free(struct place *p)
     *link = p->next;
     for (const struct place *o = f->places; o; o = o->next)
         shared = shared || str_eq(o->url, p->url);
-    struct metric_vec *const all[] = { f->stats.latency, f->stats.latency_histogram, f->stats.errors, f->stats.sent,
+    struct metric_vec *const all[] = { f->stats.latency, f->stats.latency_histogram,
+                                       f->stats.errors,  f->stats.sent,
                                        f->stats.dropped, f->stats.queue_length };
     for (size_t i = 0; !shared && i < ARRAY_LEN(all); i++)
         metric_vec_remove(all[i], &p->url);
@@ -180,9 +202,10 @@ static void sent(void *arg, const struct http_result *r)
     } else {
         struct err err = r->err;
         if (r->arrived)
-            err_set(&err, ERR_UNAVAILABLE, "bad response status %d %.*s", r->status, STR_ARG(http_status_text(r->status)));
-        log_error("Error sending alerts", LOG_STR("component", STR("notifier")), LOG_STR("alertmanager", p->url),
-                  LOG_INT("count", n), LOG_ERR(&err));
+            err_set(&err, ERR_UNAVAILABLE, "bad response status %d %.*s", r->status,
+                    STR_ARG(http_status_text(r->status)));
+        log_error("Error sending alerts", LOG_STR("component", STR("notifier")),
+                  LOG_STR("alertmanager", p->url), LOG_INT("count", n), LOG_ERR(&err));
         counter_add_shared(p->errors, n);
         counter_add_shared(p->dropped, n);
         if (nobody_takes(p))
@@ -194,7 +217,8 @@ static void sent(void *arg, const struct http_result *r)
 /* The next batch, if there is one and nothing is on its way. The place may be gone afterwards. */
 static void place_send(struct place *p)
 {
-    static const struct http_header json = { STR_INIT("Content-Type"), STR_INIT("application/json") };
+    static const struct http_header json = { STR_INIT("Content-Type"),
+                                             STR_INIT("application/json") };
     struct forward_io *f = p->io;
     if (p->sending)
         return;
@@ -210,8 +234,14 @@ static void place_send(struct place *p)
     counter_add(&f->stats.popped, p->sending);
     gauge_set(p->queue_length, (double)p->queue.n);
     p->watch = stopwatch_start();
-    p->call = (struct http_call){ .method = STR("POST"), .url = p->url, .headers = &json, .headers_count = 1,
-                                  .body = buf_view(&p->body), .config = &p->config->http, .timeout_ms = p->config->timeout_ms, .done = sent,
+    p->call = (struct http_call){ .method = STR("POST"),
+                                  .url = p->url,
+                                  .headers = &json,
+                                  .headers_count = 1,
+                                  .body = buf_view(&p->body),
+                                  .config = &p->config->http,
+                                  .timeout_ms = p->config->timeout_ms,
+                                  .done = sent,
                                   .arg = p };
     http_client_send(f->client, &p->call);
 }
@@ -259,13 +289,15 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     forward_places(s->config, set, &s->arena, &s->places, &err);
     target_set_release(set);
     if (err.code != ERR_NONE)
-        log_error("Creating discovered Alertmanagers failed", LOG_STR("component", STR("notifier")), LOG_ERR(&err));
+        log_error("Creating discovered Alertmanagers failed", LOG_STR("component", STR("notifier")),
+                  LOG_ERR(&err));
     for (size_t i = 0; i < s->places.urls_count; i++)
         if (!find(f, at, s->places.urls[i]))
             place_new(f, at, s->places.urls[i]);
     for (struct place *p = f->places, *next; p; p = next) {
         next = p->next;
-        if (p->section == at && !p->leaving && !str_among(s->places.urls, s->places.urls_count, p->url))
+        if (p->section == at && !p->leaving &&
+            !str_among(s->places.urls, s->places.urls_count, p->url))
             place_leave(p);
     }
     count_discovered(f);
@@ -296,8 +328,11 @@ void forward_io_apply(struct forward_io *f, const struct alerting_config *c, voi
             s->name = arena_printf(&f->names, "config-%zu", i);
         }
         s->next = &c->alertmanagers[i];
-        consumers[i] = (struct discovery_consumer){ .name = s->name, .configs = &c->alertmanagers[i].discovery,
-                                                    .retain = f->o.retain, .release = f->o.release, .owner = owner };
+        consumers[i] = (struct discovery_consumer){ .name = s->name,
+                                                    .configs = &c->alertmanagers[i].discovery,
+                                                    .retain = f->o.retain,
+                                                    .release = f->o.release,
+                                                    .owner = owner };
     }
     for (size_t i = n; i < before_count; i++)
         section_deinit(f, &before[i]);
@@ -323,7 +358,8 @@ void forward_io_send(struct forward_io *f, const struct alert_spec *alerts, size
         if (!c)
             continue;
         struct alert_spec *theirs = arena_alloc_array(&a, n, sizeof *theirs);
-        size_t kept = forward_relabel(c->alert_relabel, c->alert_relabel_count, (struct labels){ 0 }, &a, alerts, n, theirs);
+        size_t kept = forward_relabel(c->alert_relabel, c->alert_relabel_count,
+                                      (struct labels){ 0 }, &a, alerts, n, theirs);
         struct forward_text **texts = arena_alloc_array(&a, kept, sizeof(struct forward_text *));
         for (size_t k = 0; k < kept; k++)
             texts[k] = forward_text_new(&theirs[k]);
@@ -333,8 +369,9 @@ void forward_io_send(struct forward_io *f, const struct alert_spec *alerts, size
                 continue;
             size_t dropped = forward_queue_add(&p->queue, texts, kept);
             if (dropped)
-                log_warn("Alert notification queue full, dropping alerts", LOG_STR("component", STR("notifier")),
-                         LOG_STR("alertmanager", p->url), LOG_INT("count", dropped));
+                log_warn("Alert notification queue full, dropping alerts",
+                         LOG_STR("component", STR("notifier")), LOG_STR("alertmanager", p->url),
+                         LOG_INT("count", dropped));
             counter_add_shared(p->dropped, dropped);
             counter_add(&f->stats.pushed, kept);
             counter_add(&f->stats.overflown, dropped);
@@ -362,8 +399,9 @@ void forward_io_places(const struct forward_io *f, struct arena *a, struct forwa
         urls += f->sections[i].places.urls_count;
         dropped += f->sections[i].places.dropped_count;
     }
-    *out = (struct forward_places){ .urls = arena_alloc_array(a, urls, sizeof *out->urls),
-                                    .dropped = arena_alloc_array(a, dropped, sizeof *out->dropped) };
+    *out =
+        (struct forward_places){ .urls = arena_alloc_array(a, urls, sizeof *out->urls),
+                                 .dropped = arena_alloc_array(a, dropped, sizeof *out->dropped) };
     for (size_t i = 0; i < f->sections_count; i++) {
         const struct forward_places *p = &f->sections[i].places;
         for (size_t k = 0; k < p->urls_count; k++)
@@ -381,14 +419,20 @@ struct forward_io *forward_io_new(const struct forward_io_options *options)
     ASSERT(options->batch > 0); /* `sending` says that a request is under way */
     f->o = *options;
     arena_init(&f->names, ARENA_NO_LIMIT);
-    f->client = http_client_new(options->loop, &(struct http_client_options){ .user_agent = options->user_agent });
-    f->discovery = discovery_new(&(struct discovery_options){ .loop = options->loop, .fs = options->fs,
-                                                              .user_agent = options->user_agent, .purpose = "notify",
-                                                              .stats = options->discovery_stats, .updated = updated, .arg = f });
+    f->client = http_client_new(options->loop,
+                                &(struct http_client_options){ .user_agent = options->user_agent });
+    f->discovery = discovery_new(&(struct discovery_options){ .loop = options->loop,
+                                                              .fs = options->fs,
+                                                              .user_agent = options->user_agent,
+                                                              .purpose = "notify",
+                                                              .stats = options->discovery_stats,
+                                                              .updated = updated,
+                                                              .arg = f });
     metric_stats_init(metrics, ARRAY_LEN(metrics), &f->stats);
     metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &f->stats, NULL, NULL);
     if (options->is_ruler)
-        metric_registry_add(options->registry, ruler_metrics, ARRAY_LEN(ruler_metrics), &f->stats, NULL, NULL);
+        metric_registry_add(options->registry, ruler_metrics, ARRAY_LEN(ruler_metrics), &f->stats,
+                            NULL, NULL);
     gauge_set(&f->stats.queue_capacity, (double)options->queue_capacity);
     return f;
 }

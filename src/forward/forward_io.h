@@ -21,7 +21,7 @@ struct forward_io_options {
     size_t queue_capacity, batch; /* alerts */
     struct discovery_stats *discovery_stats;
     struct metric_registry *registry;
-    bool is_ruler; /* metrics also by the names that Thanos's ruler has for them */
+    bool is_ruler;            /* metrics also by the names that Thanos's ruler has for them */
     void (*moved)(void *arg); /* forward_io_places() has changed */
     void *arg;
     /* Of the configuration snapshot that forward_io_apply() is given. */

@@ -6,14 +6,15 @@
 
 static struct str post_path(struct arena *a, const struct alertmanager_config *c)
 {
-    const struct str parts[] = { STR("/"), c->path_prefix, STR("/api/"), c->api_version, STR("/alerts") };
+    const struct str parts[] = { STR("/"), c->path_prefix, STR("/api/"), c->api_version,
+                                 STR("/alerts") };
     return http_path_clean(a, arena_concat(a, parts, ARRAY_LEN(parts)));
 }
 
 /* As upstream does it: the section's scheme and path replace a target's, and labels of the group replace those, where the target
  * has none of that name. */
-static struct labels labels_of(struct arena *a, const struct alertmanager_config *c, struct str path,
-                               const struct target_group *g, struct labels target)
+static struct labels labels_of(struct arena *a, const struct alertmanager_config *c,
+                               struct str path, const struct target_group *g, struct labels target)
 {
     size_t n = 0;
     struct label *v = arena_alloc_array(a, g->labels.n + target.n + 2, sizeof *v);
@@ -29,13 +30,15 @@ static struct labels labels_of(struct arena *a, const struct alertmanager_config
 
 static struct str url_of(struct arena *a, struct labels ls)
 {
-    const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")), .host = labels_get(ls, STR("__address__")),
+    const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")),
+                                .host = labels_get(ls, STR("__address__")),
                                 .path = labels_get(ls, STR("__alerts_path__")) };
     return http_url_text(a, &u);
 }
 
-static void add_group(const struct alertmanager_config *c, struct str path, const struct target_group *g, struct arena *a,
-                      struct forward_places *out, struct err *err)
+static void add_group(const struct alertmanager_config *c, struct str path,
+                      const struct target_group *g, struct arena *a, struct forward_places *out,
+                      struct err *err)
 {
     struct forward_places before = *out;
     for (size_t i = 0; i < g->targets_count; i++) {
@@ -54,8 +57,8 @@ static void add_group(const struct alertmanager_config *c, struct str path, cons
     }
 }
 
-void forward_places(const struct alertmanager_config *c, const struct target_set *set, struct arena *a,
-                    struct forward_places *out, struct err *err)
+void forward_places(const struct alertmanager_config *c, const struct target_set *set,
+                    struct arena *a, struct forward_places *out, struct err *err)
 {
     size_t n = 0;
     struct str path = post_path(a, c);

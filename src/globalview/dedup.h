@@ -29,8 +29,8 @@ struct view_series {
     size_t n;
     enum view_wish wish;
     int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
-    bool dedup; /* If false, a sample is kept if it is later than all samples before it. */
-    bool is_counter; /* Values are adjusted where the output changes to another replica. */
+    bool dedup;         /* If false, a sample is kept if it is later than all samples before it. */
+    bool is_counter;    /* Values are adjusted where the output changes to another replica. */
 };
 
 /* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `s`.

@@ -10,8 +10,8 @@
 #include <pthread.h>
 #include <time.h>
 
-#define INFO_MS          5000
-#define FIRST_MS         200 /* again, while one that is named has not answered yet */
+#define INFO_MS  5000
+#define FIRST_MS 200 /* again, while one that is named has not answered yet */
 
 struct named { /* by options and files */
     struct arena arena;
@@ -53,13 +53,16 @@ static struct store_info copy_info(struct arena *a, const struct store_info *fro
     return out;
 }
 
-static void take_answer(struct arena *a, struct endpoint *p, struct grpc_ask *q, const struct endpoint *before)
+static void take_answer(struct arena *a, struct endpoint *p, struct grpc_ask *q,
+                        const struct endpoint *before)
 {
     struct str rest = buf_view(&q->messages), message;
     struct store_info info;
     struct err err = q->err;
-    bool ok = q->ok && (grpc_next(&rest, &message) || err_set(&err, ERR_INVALID, "it says nothing of itself")) &&
-              store_info_read(a, message, &info, &err);
+    bool ok =
+        q->ok &&
+        (grpc_next(&rest, &message) || err_set(&err, ERR_INVALID, "it says nothing of itself")) &&
+        store_info_read(a, message, &info, &err);
     p->asked = clock_wall_ms();
     p->first = before ? before->first : p->asked;
     if (ok) {
@@ -75,7 +78,8 @@ static void take_answer(struct arena *a, struct endpoint *p, struct grpc_ask *q,
         p->known = true;
     }
     if (!before || before->error.n == 0)
-        log_warn("a store does not answer", LOG_STR("address", p->address), LOG_STR("err", p->error));
+        log_warn("a store does not answer", LOG_STR("address", p->address),
+                 LOG_STR("err", p->error));
 }
 
 static void publish(struct endpoints *e, struct endpoints_view *fresh)
@@ -102,8 +106,12 @@ static bool ask_all(struct endpoints *e)
     for (size_t i = 0; i < n; i++) {
         bool strict = i >= e->names.found.n;
         struct str address = strict ? e->named.strict.v[i - e->names.found.n] : e->names.found.v[i];
-        asks[i] = (struct grpc_ask){ .target = address, .tls = e->o.tls, .method = STR(STORE_INFO), .timeout_ms = e->o.info_timeout_ms };
-        fresh->v[i] = (struct endpoint){ .address = arena_str(&fresh->arena, address), .strict = strict };
+        asks[i] = (struct grpc_ask){ .target = address,
+                                     .tls = e->o.tls,
+                                     .method = STR(STORE_INFO),
+                                     .timeout_ms = e->o.info_timeout_ms };
+        fresh->v[i] =
+            (struct endpoint){ .address = arena_str(&fresh->arena, address), .strict = strict };
     }
     bool ended = grpc_ask_all(e->o.client, asks, n, &e->stop);
     for (size_t i = 0; i < n; i++) {
@@ -129,7 +137,8 @@ static bool ask_all(struct endpoints *e)
 /* ---- who is named ---- */
 
 /* False: the endpoints' configuration is wrong. *whole false: a file of targets is. The arena is made either way. */
-static bool read_named(const struct endpoints_options *o, struct named *out, bool *whole, struct err *err)
+static bool read_named(const struct endpoints_options *o, struct named *out, bool *whole,
+                       struct err *err)
 {
     *out = (struct named){ .addresses = o->addresses, .strict = o->strict };
     arena_init(&out->arena, ARENA_NO_LIMIT);
@@ -181,10 +190,12 @@ static void run(void *arg)
     struct endpoints *e = arg;
     while (!atomic_load(&e->stop)) {
         look(e);
-        int64_t pause = ask_all(e) || e->o.find ? INFO_MS : FIRST_MS; /* what was found may be no store */
+        int64_t pause =
+            ask_all(e) || e->o.find ? INFO_MS : FIRST_MS; /* what was found may be no store */
         const struct wire_time t = wire_time_add_ms(clock_wall(), pause);
         lock_take(&e->lock);
-        while (!atomic_load(&e->stop) && pthread_cond_timedwait(&e->wake, &e->lock.m, &(struct timespec){ t.s, t.ns }) == 0)
+        while (!atomic_load(&e->stop) &&
+               pthread_cond_timedwait(&e->wake, &e->lock.m, &(struct timespec){ t.s, t.ns }) == 0)
             continue;
         lock_give(&e->lock);
     }

@@ -15,8 +15,11 @@
 
 struct endpoints_options {
     struct str_list addresses, strict; /* strict ones may not have a scheme */
-    struct listed_files files;         /* more of both, read before each round; while one is broken, what was listed stays */
-    void (*find)(void *find_arg, struct arena *a, struct str_list *out); /* in place of `addresses`, on a thread that may wait; NULL: those */
+    struct listed_files
+        files; /* more of both, read before each round; while one is broken, what was listed stays */
+    void (*find)(
+        void *find_arg, struct arena *a,
+        struct str_list *out); /* in place of `addresses`, on a thread that may wait; NULL: those */
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;
     struct grpc_client *client;
@@ -31,11 +34,11 @@ void endpoints_wait(struct endpoints *e);
 
 struct endpoint {
     struct str address;
-    bool strict, known; /* known: it has answered, `info` is what it said */
-    bool awaited;       /* not known, yet: it was named less than unhealthy_ms ago */
+    bool strict, known;      /* known: it has answered, `info` is what it said */
+    bool awaited;            /* not known, yet: it was named less than unhealthy_ms ago */
     wall_ms asked, answered; /* 0: never */
-    wall_ms first;      /* asked */
-    struct str error;       /* of the last question; empty: none */
+    wall_ms first;           /* asked */
+    struct str error;        /* of the last question; empty: none */
     struct store_info info;
 };
 struct endpoints_view { /* immutable, counted */

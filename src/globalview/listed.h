@@ -9,10 +9,12 @@
 #include "base/fs.h"
 
 /* Of all files that match a pattern. False: err names one that cannot be read; the others count all the same. */
-MUST_CHECK bool listed_targets(struct fs *fs, struct arena *a, const struct str_list *patterns, struct str_list *addresses, struct err *err);
+MUST_CHECK bool listed_targets(struct fs *fs, struct arena *a, const struct str_list *patterns,
+                               struct str_list *addresses, struct err *err);
 
 /* One endpoint, of a flag or a file; a group stands for all that its name leads to. ERR_INVALID: empty, or strict and to be looked up. */
-MUST_CHECK bool listed_add(struct arena *a, struct str address, bool is_strict, bool is_group, struct str_list *to, struct err *err);
+MUST_CHECK bool listed_add(struct arena *a, struct str address, bool is_strict, bool is_group,
+                           struct str_list *to, struct err *err);
 
 struct listed_files {
     struct fs *fs;
@@ -20,6 +22,8 @@ struct listed_files {
     struct str_list patterns;       /* of targets */
 };
 /* Of the endpoints. ERR_INVALID also for TLS of single ones, which nobody may believe to be in force. */
-MUST_CHECK bool listed_endpoints(const struct listed_files *f, struct arena *a, struct str_list *addresses, struct str_list *strict, struct err *err);
+MUST_CHECK bool listed_endpoints(const struct listed_files *f, struct arena *a,
+                                 struct str_list *addresses, struct str_list *strict,
+                                 struct err *err);
 
 #endif

@@ -53,12 +53,15 @@ static bool add_services(struct found *f, struct str name, bool addresses)
     struct dns_reply reply;
     struct err ignored;
     int n = res_search(arena_cstr(f->arena, name), 1, DNS_SRV, bytes, DNS_BYTES_MAX);
-    bool ok = n > 2 && dns_reply_parse(f->arena, str_of((const char *)bytes, (size_t)n), (uint16_t)(bytes[0] << 8 | bytes[1]), &reply, &ignored);
+    bool ok = n > 2 && dns_reply_parse(f->arena, str_of((const char *)bytes, (size_t)n),
+                                       (uint16_t)(bytes[0] << 8 | bytes[1]), &reply, &ignored);
     for (size_t i = 0; ok && i < reply.records_count; i++) {
         const struct dns_record *r = &reply.records[i];
         if (r->type != DNS_SRV)
             continue;
-        struct str host = str_ends(r->name, STR(".")) ? str_sub(r->name, 0, r->name.n - 1) : r->name, port = arena_printf(f->arena, "%u", r->port);
+        struct str host =
+                       str_ends(r->name, STR(".")) ? str_sub(r->name, 0, r->name.n - 1) : r->name,
+                   port = arena_printf(f->arena, "%u", r->port);
         if (!addresses || !add_addresses(f, host, port))
             add(f, arena_printf(f->arena, "%.*s:%.*s", STR_ARG(host), STR_ARG(port)));
     }
@@ -71,7 +74,9 @@ static bool look_up(const struct names *names, struct found *f, struct str addre
     static const struct {
         struct str scheme;
         bool service, addresses;
-    } schemes[] = { { STR_INIT("dnssrvnoa+"), true, false }, { STR_INIT("dnssrv+"), true, true }, { STR_INIT("dnsdualstack+"), false, true },
+    } schemes[] = { { STR_INIT("dnssrvnoa+"), true, false },
+                    { STR_INIT("dnssrv+"), true, true },
+                    { STR_INIT("dnsdualstack+"), false, true },
                     { STR_INIT("dns+"), false, true } };
     for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
         if (!str_starts(address, schemes[i].scheme))
@@ -82,7 +87,8 @@ static bool look_up(const struct names *names, struct found *f, struct str addre
             counter_add_shared(names->lookups, 1);
         if (schemes[i].service)
             return add_services(f, name, schemes[i].addresses);
-        return colon != STR_NPOS && add_addresses(f, str_sub(name, 0, colon), str_from(name, colon + 1));
+        return colon != STR_NPOS &&
+               add_addresses(f, str_sub(name, 0, colon), str_from(name, colon + 1));
     }
     add(f, address);
     return true;

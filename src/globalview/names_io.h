@@ -11,7 +11,7 @@
 
 struct names { /* zeroed at first */
     struct arena arena;
-    struct str_list found; /* host:port, each once; valid until the next refresh */
+    struct str_list found;     /* host:port, each once; valid until the next refresh */
     const struct str *origins; /* of each: the address that it was found by */
     mono_ms looked_up;
     struct counter *lookups, *failures; /* the owner's; NULL: nobody counts */

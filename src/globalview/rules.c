@@ -21,7 +21,8 @@ struct one_group {
 
 /* ---- reading: fields of storeapi/topics.c ---- */
 
-static void read_rule(struct arena *a, struct str message, const struct str_list *without, struct one_rule *r)
+static void read_rule(struct arena *a, struct str message, const struct str_list *without,
+                      struct one_rule *r)
 {
     struct pb_reader pb;
     struct pb_field kind, f[12];
@@ -52,11 +53,14 @@ static bool passes(const struct view_rules_filter *f, const struct one_rule *r)
     return matches && is_listed(&f->names, r->name);
 }
 
-static void read_group(struct arena *a, struct str message, const struct view_rules_filter *filter, struct one_group *g)
+static void read_group(struct arena *a, struct str message, const struct view_rules_filter *filter,
+                       struct one_group *g)
 {
     struct pb_reader pb;
     struct pb_field f;
-    *g = (struct one_group){ .message = message, .rules = arena_alloc_array(a, pb_count(message, 3), sizeof *g->rules) };
+    *g =
+        (struct one_group){ .message = message,
+                            .rules = arena_alloc_array(a, pb_count(message, 3), sizeof *g->rules) };
     for (pb_reader_init(&pb, message); pb_next(&pb, &f);) {
         if (f.number == 1) {
             g->name = f.bytes;
@@ -136,14 +140,18 @@ static void write_rules(void *arg, struct json_writer *w)
         store_rule_write_json(w, g->group->rules[i].message, g->without);
 }
 
-void view_rules_write(struct arena *a, const struct str *groups, size_t n, const struct view_rules_filter *filter, bool alerts_only, struct json_writer *w)
+void view_rules_write(struct arena *a, const struct str *groups, size_t n,
+                      const struct view_rules_filter *filter, bool alerts_only,
+                      struct json_writer *w)
 {
     struct one_group *v = arena_alloc_array(a, n, sizeof *v);
-    const bool chosen = filter->names.n || filter->groups.n || filter->files.n || filter->sets_count;
+    const bool chosen =
+        filter->names.n || filter->groups.n || filter->files.n || filter->sets_count;
     size_t count = 0;
     for (size_t i = 0; i < n; i++) {
         read_group(a, groups[i], filter, &v[count]);
-        count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) && is_listed(&filter->files, v[count].file);
+        count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) &&
+                 is_listed(&filter->files, v[count].file);
     }
     mem_sort(v, count, sizeof *v, compare_groups);
     count = join(a, v, count);
@@ -153,7 +161,7 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n, const
     for (size_t i = 0; i < count; i++)
         for (size_t r = 0; r < v[i].n; r++)
             alerting += v[i].rules[r].state > 1; /* pending or firing: it has alerts */
-    if (alerts_only && alerting == 0) { /* as Go writes a list that was never begun */
+    if (alerts_only && alerting == 0) {          /* as Go writes a list that was never begun */
         jw_null(w);
         jw_object_end(w);
         return;

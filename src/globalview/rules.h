@@ -5,16 +5,18 @@
 #ifndef TOCSIN_GLOBALVIEW_RULES_H
 #define TOCSIN_GLOBALVIEW_RULES_H
 
-#include "json/writer.h"
 #include "model/matcher.h"
+#include "json/writer.h"
 
 struct view_rules_filter {
-    struct str_list replica_labels;        /* are taken off */
-    struct str_list names, groups, files;  /* none: all */
-    const struct matchers *sets;           /* any may match a rule's labels */
+    struct str_list replica_labels;       /* are taken off */
+    struct str_list names, groups, files; /* none: all */
+    const struct matchers *sets;          /* any may match a rule's labels */
     size_t sets_count;
 };
 /* {"groups":[...]} or, with alerts_only, {"alerts":[...]}: what is pending or fires. `groups` are messages (thanos.RuleGroup). */
-void view_rules_write(struct arena *a, const struct str *groups, size_t n, const struct view_rules_filter *filter, bool alerts_only, struct json_writer *w);
+void view_rules_write(struct arena *a, const struct str *groups, size_t n,
+                      const struct view_rules_filter *filter, bool alerts_only,
+                      struct json_writer *w);
 
 #endif

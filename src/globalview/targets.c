@@ -13,11 +13,15 @@ struct one_target {
 
 /* ---- reading: fields of storeapi/topics.c ---- */
 
-static void read_target(struct arena *a, struct str message, const struct str_list *without, struct one_target *t)
+static void read_target(struct arena *a, struct str message, const struct str_list *without,
+                        struct one_target *t)
 {
     struct pb_field f[10];
     (void)pb_last_fields(message, f, ARRAY_LEN(f));
-    *t = (struct one_target){ .message = message, .pool = f[3].bytes, .url = f[4].bytes, .health = f[9].value,
+    *t = (struct one_target){ .message = message,
+                              .pool = f[3].bytes,
+                              .url = f[4].bytes,
+                              .health = f[9].value,
                               .scraped = store_topic_time(f[7].bytes) };
     store_topic_labels(a, f[1].bytes, without, &t->discovered);
     store_topic_labels(a, f[2].bytes, without, &t->labels);
@@ -44,7 +48,8 @@ static int compare_targets(const void *x, const void *y)
 
 /* ---- writing ---- */
 
-static void write_targets(struct arena *a, const struct str *messages, size_t n, const struct str_list *without, bool active, struct json_writer *w)
+static void write_targets(struct arena *a, const struct str *messages, size_t n,
+                          const struct str_list *without, bool active, struct json_writer *w)
 {
     const uint32_t number = active ? 1 : 2;
     struct pb_reader pb;
@@ -66,7 +71,8 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
     jw_array_end(w);
 }
 
-void view_targets_write(struct arena *a, const struct str *messages, size_t n, const struct str_list *replica_labels, struct json_writer *w)
+void view_targets_write(struct arena *a, const struct str *messages, size_t n,
+                        const struct str_list *replica_labels, struct json_writer *w)
 {
     jw_object(w);
     write_targets(a, messages, n, replica_labels, true, w);
@@ -100,11 +106,13 @@ static void read_entry(struct arena *a, struct str entry, struct metas *all)
     struct pb_field f;
     for (pb_reader_init(&pb, entry); pb_next(&pb, &f);)
         *(f.number == 1 ? &metric : &metas) = f.bytes;
-    for (pb_reader_init(&pb, metas); pb_next(&pb, &f); all->v[all->n++] = (struct one_meta){ metric, f.bytes })
+    for (pb_reader_init(&pb, metas); pb_next(&pb, &f);
+         all->v[all->n++] = (struct one_meta){ metric, f.bytes })
         ARENA_RESERVE(a, all->v, all->capacity, all->n + 1);
 }
 
-void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit, struct json_writer *w)
+void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit,
+                         struct json_writer *w)
 {
     struct metas all = { 0 };
     struct pb_reader pb;

@@ -9,8 +9,10 @@
 #include "json/writer.h"
 
 /* {"activeTargets":[..],"droppedTargets":[..]}; messages are thanos.TargetDiscovery. */
-void view_targets_write(struct arena *a, const struct str *messages, size_t n, const struct str_list *replica_labels, struct json_writer *w);
+void view_targets_write(struct arena *a, const struct str *messages, size_t n,
+                        const struct str_list *replica_labels, struct json_writer *w);
 /* {"up":[{"type":..,"help":..,"unit":..}]}, each metric with all that is said of it; limit < 0: none. Messages are thanos.MetricMetadata. */
-void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit, struct json_writer *w);
+void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit,
+                         struct json_writer *w);
 
 #endif

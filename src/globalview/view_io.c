@@ -35,7 +35,8 @@ struct view_querier {
 
 struct part { /* a series as one store sent it */
     struct labels labels;
-    fingerprint replica; /* of its labels as they came; 0 where the store has left those of replicas out */
+    fingerprint
+        replica; /* of its labels as they came; 0 where the store has left those of replicas out */
     struct str message;
 };
 struct joined_series { /* of one label set, from any number of stores */
@@ -54,7 +55,8 @@ struct joined_set {
 
 static struct view_querier *querier_of(const struct querier *q)
 {
-    return (struct view_querier *)(void *)((char *)(uintptr_t)q - offsetof(struct view_querier, base));
+    return (struct view_querier *)(void *)((char *)(uintptr_t)q -
+                                           offsetof(struct view_querier, base));
 }
 
 /* ---- warnings ---- */
@@ -79,7 +81,8 @@ static struct strs view_warnings(const struct querier *base)
 static bool labels_may_match(struct labels external, const struct matchers *ms)
 {
     for (size_t i = 0; ms && i < ms->n; i++)
-        if (labels_has(external, ms->v[i].name) && !matcher_matches_value(&ms->v[i], labels_get(external, ms->v[i].name)))
+        if (labels_has(external, ms->v[i].name) &&
+            !matcher_matches_value(&ms->v[i], labels_get(external, ms->v[i].name)))
             return false;
     return true;
 }
@@ -93,7 +96,8 @@ static bool is_chosen(const struct view_options *o, struct str address)
     return o->store_match_count == 0;
 }
 
-static bool is_asked(const struct view_querier *q, const struct endpoint *e, const struct matchers *ms, int64_t mint, int64_t maxt)
+static bool is_asked(const struct view_querier *q, const struct endpoint *e,
+                     const struct matchers *ms, int64_t mint, int64_t maxt)
 {
     const struct matchers *external = q->from->o.external;
     bool may = e->info.spans_count == 0;
@@ -102,16 +106,19 @@ static bool is_asked(const struct view_querier *q, const struct endpoint *e, con
     if (!e->known)
         return e->strict || e->awaited;
     for (size_t i = 0; !may && i < e->info.spans_count; i++)
-        may = external ? matchers_match(external, e->info.spans[i].labels) : labels_may_match(e->info.spans[i].labels, ms);
+        may = external ? matchers_match(external, e->info.spans[i].labels)
+                       : labels_may_match(e->info.spans[i].labels, ms);
     return may && e->info.has_store && mint <= e->info.maxt && maxt >= e->info.mint;
 }
 
 /* ---- asking ---- */
 
 /* A warning, or, where nothing may be missing, an error and false. */
-static bool tell_failure(struct view_querier *q, struct str address, struct str why, struct err *err)
+static bool tell_failure(struct view_querier *q, struct str address, struct str why,
+                         struct err *err)
 {
-    struct str text = arena_printf(q->base.arena, "receive from %.*s: %.*s", STR_ARG(address), STR_ARG(why));
+    struct str text =
+        arena_printf(q->base.arena, "receive from %.*s: %.*s", STR_ARG(address), STR_ARG(why));
     if (!q->from->o.partial)
         return err_set(err, ERR_INVALID, "%.*s", STR_ARG(text));
     warn(q, text);
@@ -119,7 +126,8 @@ static bool tell_failure(struct view_querier *q, struct str address, struct str 
 }
 
 /* The answers are q->askings. */
-static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r, struct err *err)
+static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r,
+                struct err *err)
 {
     struct asking *out = ARENA_NEW(q->base.arena, struct asking);
     struct buf message = { 0 };
@@ -130,7 +138,8 @@ static bool ask(struct view_querier *q, enum store_question kind, const struct s
                             arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
     q->askings = out;
     if (all->n == 0 && !q->from->o.partial)
-        return err_set(err, ERR_INVALID, "no StoreAPIs are known, and partial results are not wanted");
+        return err_set(err, ERR_INVALID,
+                       "no StoreAPIs are known, and partial results are not wanted");
     for (size_t i = 0; i < all->n; i++) {
         if (!is_asked(q, &all->v[i], &r->matchers, r->mint, r->maxt))
             continue;
@@ -140,15 +149,19 @@ static bool ask(struct view_querier *q, enum store_question kind, const struct s
             continue;
         }
         out->of[out->n] = &all->v[i];
-        out->v[out->n++] = (struct grpc_ask){ .target = all->v[i].address, .tls = q->from->view->tls, .message = text,
+        out->v[out->n++] = (struct grpc_ask){ .target = all->v[i].address,
+                                              .tls = q->from->view->tls,
+                                              .message = text,
                                               .method = store_question_methods[kind],
-                                              .timeout_ms = q->from->view->timeout_ms, .silence_ms = q->from->view->silence_ms };
+                                              .timeout_ms = q->from->view->timeout_ms,
+                                              .silence_ms = q->from->view->silence_ms };
     }
     return grpc_ask_all(q->from->view->client, out->v, out->n, NULL);
 }
 
 /* False: it failed, and that is an error. */
-static bool take_answer(struct view_querier *q, const struct grpc_ask *ask, struct str *rest, struct err *err)
+static bool take_answer(struct view_querier *q, const struct grpc_ask *ask, struct str *rest,
+                        struct err *err)
 {
     *rest = buf_view(&ask->messages);
     return ask->ok || tell_failure(q, ask->target, str_c(ask->err.text), err);
@@ -170,14 +183,16 @@ static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *o
 }
 
 /* `how` is what all replicas have in common. */
-static bool read_by_interval(const struct joined_series *s, struct view_series how, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool read_by_interval(const struct joined_series *s, struct view_series how, int64_t mint,
+                             int64_t maxt, struct columns *out, struct err *err)
 {
     struct view_series *replicas = mem_alloc_array(s->parts_count, sizeof *replicas);
     struct store_chunks *chunks = mem_alloc_array(s->parts_count, sizeof *chunks);
     size_t n = 0;
     bool ok = true;
     for (size_t i = 0, same; ok && i < s->parts_count; i += same) {
-        for (same = 1; i + same < s->parts_count && s->parts[i + same].replica == s->parts[i].replica;)
+        for (same = 1;
+             i + same < s->parts_count && s->parts[i + same].replica == s->parts[i].replica;)
             same++;
         ok = chunks_of(s->parts + i, same, &chunks[n], err);
         how.v = chunks[n].v;
@@ -192,11 +207,15 @@ static bool read_by_interval(const struct joined_series *s, struct view_series h
     return ok;
 }
 
-static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
 {
     const struct joined_series *s = container_of(base, struct joined_series, base);
-    struct view_series v = { .wish = s->wish, .mint = s->q->base.mint, .maxt = s->q->base.maxt,
-                              .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n, .is_counter = s->is_counter };
+    struct view_series v = { .wish = s->wish,
+                             .mint = s->q->base.mint,
+                             .maxt = s->q->base.maxt,
+                             .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n,
+                             .is_counter = s->is_counter };
     if (s->q->from->view->by_interval)
         return read_by_interval(s, v, mint, maxt, out, err);
     struct store_chunks chunks = { 0 };
@@ -209,7 +228,8 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
 }
 
 /* As they came; what is no raw chunk in the form of downsampled blocks. */
-static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
 {
     const struct joined_series *s = container_of(base, struct joined_series, base);
     struct store_chunks chunks = { 0 };
@@ -262,13 +282,16 @@ static bool add_series(void *arg, const struct store_series *s, struct err *err)
 {
     struct gathering *g = arg;
     const struct view_options *o = &g->q->from->o;
-    if (g->q->base.arena->used_bytes > g->q->base.arena->limit_bytes - (g->q->base.arena->limit_bytes >> 4))
+    if (g->q->base.arena->used_bytes >
+        g->q->base.arena->limit_bytes - (g->q->base.arena->limit_bytes >> 4))
         return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
     MEM_RESERVE(g->v, g->capacity, g->n + 1);
     g->v[g->n] = (struct part){ s->labels, 0, s->message };
     if (o->dedup && (!g->of->info.strips_replicas || g->q->from->view->by_interval))
-        g->v[g->n] = (struct part){ without(g->q->base.arena, s->labels, &o->replica_labels), labels_fingerprint(s->labels), s->message };
-    g->n += o->shard.n == 0 || store_request_wants(&(struct store_request){ .shard_of = o->shard }, g->v[g->n].labels);
+        g->v[g->n] = (struct part){ without(g->q->base.arena, s->labels, &o->replica_labels),
+                                    labels_fingerprint(s->labels), s->message };
+    g->n += o->shard.n == 0 ||
+            store_request_wants(&(struct store_request){ .shard_of = o->shard }, g->v[g->n].labels);
     return true;
 }
 
@@ -277,9 +300,12 @@ static void add_warning(void *arg, struct str text)
     warn(((struct gathering *)arg)->q, text);
 }
 
-static bool gather(struct view_querier *q, const struct asking *a, struct gathering *g, struct err *err)
+static bool gather(struct view_querier *q, const struct asking *a, struct gathering *g,
+                   struct err *err)
 {
-    const struct store_frame_calls calls = { .series = add_series, .warning = add_warning, .arg = g };
+    const struct store_frame_calls calls = { .series = add_series,
+                                             .warning = add_warning,
+                                             .arg = g };
     bool ok = true;
     for (size_t i = 0; ok && i < a->n; i++) {
         struct str rest, frame;
@@ -311,7 +337,8 @@ static struct series_set *join(struct view_querier *q, struct gathering *g, stru
 {
     struct joined_set *set = ARENA_NEW(q->base.arena, struct joined_set);
     struct part *v = arena_alloc_array(q->base.arena, g->n, sizeof *v);
-    *set = (struct joined_set){ .base = { .ops = &set_ops }, .v = arena_alloc_array(q->base.arena, g->n, sizeof *set->v) };
+    *set = (struct joined_set){ .base = { .ops = &set_ops },
+                                .v = arena_alloc_array(q->base.arena, g->n, sizeof *set->v) };
     if (g->n) {
         qsort(g->v, g->n, sizeof *g->v, by_labels);
         memcpy(v, g->v, g->n * sizeof *v);
@@ -319,9 +346,14 @@ static struct series_set *join(struct view_querier *q, struct gathering *g, stru
     for (size_t i = 0, same; i < g->n; i += same) {
         for (same = 1; i + same < g->n && labels_eq(v[i].labels, v[i + same].labels);)
             same++;
-        set->v[set->n++] = (struct joined_series){ .base = { &joined_ops, v[i].labels }, .q = q, .parts = &v[i], .parts_count = same,
-                                                   .wish = view_wish_of(function),
-                                                   .is_counter = view_wish_of(function) == WISH_COUNTER && !str_starts(function, STR("x")) };
+        set->v[set->n++] =
+            (struct joined_series){ .base = { &joined_ops, v[i].labels },
+                                    .q = q,
+                                    .parts = &v[i],
+                                    .parts_count = same,
+                                    .wish = view_wish_of(function),
+                                    .is_counter = view_wish_of(function) == WISH_COUNTER &&
+                                                  !str_starts(function, STR("x")) };
     }
     return &set->base;
 }
@@ -336,15 +368,18 @@ static struct store_request request_of(const struct view_querier *q, const struc
         struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + 1, sizeof *v);
         for (size_t i = 0; i < r.matchers.n; i++)
             v[i] = r.matchers.v[i];
-        v[r.matchers.n] = (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
+        v[r.matchers.n] =
+            (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
         r.matchers = (struct matchers){ v, r.matchers.n + 1 };
     }
     if (o->dedup)
-        r.without = (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
+        r.without =
+            (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
     return r;
 }
 
-static bool view_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **out, struct err *err)
+static bool view_select(struct querier *base, const struct matchers *ms,
+                        const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     struct view_querier *q = querier_of(base);
     const struct view_options *o = &q->from->o;
@@ -363,7 +398,9 @@ static bool view_select(struct querier *base, const struct matchers *ms, const s
     if (q->from->view->by_interval && !r.skip_chunks)
         r.without = (struct strs){ 0 };
     r.aggregates = o->aggregates ? o->aggregates : view_aggregates(view_wish_of(r.hints.function));
-    r.resolution_ms = r.skip_chunks ? INT64_MAX : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
+    r.resolution_ms = r.skip_chunks
+                          ? INT64_MAX
+                          : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
     bool ok = ask(q, STORE_ASKS_SERIES, &r, err) && gather(q, q->askings, &g, err);
     if (ok)
         *out = join(q, &g, r.hints.function);
@@ -373,9 +410,11 @@ static bool view_select(struct querier *base, const struct matchers *ms, const s
 
 /* ---- names and values ---- */
 
-static bool texts(struct view_querier *q, enum store_question kind, struct store_request *r, struct strs *out, struct err *err)
+static bool texts(struct view_querier *q, enum store_question kind, struct store_request *r,
+                  struct strs *out, struct err *err)
 {
-    if (!q->from->o.aggregates && !q->from->o.external) /* people are shown the labels of replicas, too */
+    if (!q->from->o.aggregates &&
+        !q->from->o.external) /* people are shown the labels of replicas, too */
         r->without = (struct strs){ 0 };
     size_t count = 0;
     if (!ask(q, kind, r, err))
@@ -386,7 +425,8 @@ static bool texts(struct view_querier *q, enum store_question kind, struct store
         struct str rest, message;
         struct strs warnings = { 0 };
         if (!take_answer(q, &a.v[i], &rest, err) ||
-            (grpc_next(&rest, &message) && !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
+            (grpc_next(&rest, &message) &&
+             !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
             return false;
         for (size_t k = 0; k < warnings.n; k++)
             warn(q, warnings.v[k]);
@@ -400,7 +440,8 @@ static bool texts(struct view_querier *q, enum store_question kind, struct store
     return true;
 }
 
-static bool view_values(struct querier *base, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool view_values(struct querier *base, struct str name, const struct matchers *ms,
+                        size_t limit, struct strs *out, struct err *err)
 {
     struct view_querier *q = querier_of(base);
     struct store_request r = request_of(q, ms);
@@ -409,7 +450,8 @@ static bool view_values(struct querier *base, struct str name, const struct matc
     return texts(q, STORE_ASKS_VALUES, &r, out, err);
 }
 
-static bool view_names(struct querier *base, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool view_names(struct querier *base, const struct matchers *ms, size_t limit,
+                       struct strs *out, struct err *err)
 {
     struct view_querier *q = querier_of(base);
     struct store_request r = request_of(q, ms);
@@ -429,7 +471,8 @@ static bool is_external(const struct endpoints_view *all, struct str name)
 }
 
 /* The selector goes on to a Prometheus, whose series have no external labels: those are matched in its answer. */
-static void write_exemplars_request(struct buf *out, const struct view_querier *q, const struct matchers *ms)
+static void write_exemplars_request(struct buf *out, const struct view_querier *q,
+                                    const struct matchers *ms)
 {
     const size_t query = pb_begin(out, 1);
     buf_c(out, "{__name__!=\"\"");
@@ -445,10 +488,13 @@ static void write_exemplars_request(struct buf *out, const struct view_querier *
     pb_write_i64(out, 3, q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS);
 }
 
-static bool view_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count, struct exemplar_series **out, size_t *n, struct err *err)
+static bool view_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count,
+                           struct exemplar_series **out, size_t *n, struct err *err)
 {
     struct view_querier *q = querier_of(base);
-    struct view_exemplars all = { .arena = base->arena, .replica_labels = q->from->o.dedup ? q->from->o.replica_labels : (struct str_list){ 0 } };
+    struct view_exemplars all = { .arena = base->arena,
+                                  .replica_labels = q->from->o.dedup ? q->from->o.replica_labels
+                                                                     : (struct str_list){ 0 } };
     for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
         const struct matchers ms = request_of(q, &sets[i]).matchers;
         struct buf request = { 0 };
@@ -463,7 +509,8 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
         buf_deinit(&request);
     }
     view_exemplars_finish(&all, out, n);
-    return q->from->o.partial || q->warnings_count == 0 || err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
+    return q->from->o.partial || q->warnings_count == 0 ||
+           err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
 }
 
 /* ---- the storage ---- */
@@ -487,18 +534,23 @@ static const struct querier_ops querier_ops = {
     .warnings = view_warnings,
 };
 
-static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64_t maxt,
+                      struct querier **out, struct err *err)
 {
     const struct request_storage *s = container_of(base, struct request_storage, base);
     struct view_querier *q = ARENA_NEW(a, struct view_querier);
     (void)err;
-    *q = (struct view_querier){ .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt }, .from = s,
-                                .endpoints = endpoints_take(s->view->endpoints) };
+    *q = (struct view_querier){
+        .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
+        .from = s,
+        .endpoints = endpoints_take(s->view->endpoints)
+    };
     *out = &q->base;
     return true;
 }
 
-static bool no_appender(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool no_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                        struct err *err)
 {
     (void)st;
     (void)o;
@@ -518,7 +570,9 @@ static bool view_start_time(struct storage *base, int64_t *t)
     return *t != INT64_MAX;
 }
 
-static const struct storage_ops storage_ops = { .querier = view_open, .appender = no_appender, .start_time = view_start_time };
+static const struct storage_ops storage_ops = { .querier = view_open,
+                                                .appender = no_appender,
+                                                .start_time = view_start_time };
 
 struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o)
 {

@@ -21,16 +21,19 @@ struct view {
 /* What one request wants; borrowed. */
 struct view_options {
     struct str_list replica_labels;
-    bool dedup;           /* replicas become one; else their labels stay */
-    bool partial;         /* stores that fail are warnings */
-    bool only_samples;    /* whatever function is around a selector; and no exemplars */
+    bool dedup;        /* replicas become one; else their labels stay */
+    bool partial;      /* stores that fail are warnings */
+    bool only_samples; /* whatever function is around a selector; and no exemplars */
     int64_t resolution_ms;
-    const struct matchers *store_match; /* each over __address__; a store has to match one. NULL: all */
+    const struct matchers
+        *store_match; /* each over __address__; a store has to match one. NULL: all */
     size_t store_match_count;
-    const struct matchers *external; /* stores are chosen by these, not by what is selected; NULL: by that */
+    const struct matchers
+        *external;       /* stores are chosen by these, not by what is selected; NULL: by that */
     struct label tenant; /* only series that have this label are seen; name empty: all */
     struct str shard;    /* a ShardInfo: only the series of that shard are seen; empty: all */
-    unsigned aggregates; /* 0: as the function around a selector wants it; else chunks are passed on, not read */
+    unsigned
+        aggregates; /* 0: as the function around a selector wants it; else chunks are passed on, not read */
 };
 /* In the arena; may be opened any number of times. */
 struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o);

@@ -44,8 +44,8 @@ bool gossip_addr_parse(struct str text, struct gossip_addr *addr)
     const char *why;
     struct ip ip;
     uint64_t n;
-    if (!host_port_split(text, &host, &port, &why) || !ip_parse(host, &ip) || !num_parse_u64(port, 10, &n) ||
-        n > 65535)
+    if (!host_port_split(text, &host, &port, &why) || !ip_parse(host, &ip) ||
+        !num_parse_u64(port, 10, &n) || n > 65535)
         return false;
     *addr = gossip_addr_of(ip_unmap(&ip), (uint16_t)n);
     return true;

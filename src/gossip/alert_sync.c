@@ -30,18 +30,18 @@
 #define NAME_BYTES_MAX 255
 #define PEERS_MAX      8192
 #define PEERS_FEW      4
-#define PEERS_ROUND    16    /* asked in one round: all, in a usual cluster, else so many at random */
-#define ENTRIES_MAX    8192  /* in one message */
-#define EXPIRING_MAX   32768 /* named in one digest */
-#define FETCHES_MAX    8     /* jobs of one peer */
+#define PEERS_ROUND    16 /* asked in one round: all, in a usual cluster, else so many at random */
+#define ENTRIES_MAX    8192   /* in one message */
+#define EXPIRING_MAX   32768  /* named in one digest */
+#define FETCHES_MAX    8      /* jobs of one peer */
 #define WANTED_MAX     262144 /* asked for in one round */
 #define SLICE_ENTRIES  4096
 #define SLICE_RECORDS  256
 #define RECORDS_BYTES  (128u << 10) /* of one NEWS message */
 /* What ends within so many rounds is asked for. Two where everybody is asked each time; with more peers a re-send that one
  * replica heard spreads from few to all: by a factor of PEERS_ROUND a round, so six are ample for thousands. */
-#define ROUNDS_ALL     2
-#define ROUNDS_RANDOM  6
+#define ROUNDS_ALL    2
+#define ROUNDS_RANDOM 6
 
 struct list_job {
     bool active;
@@ -81,21 +81,29 @@ struct alert_sync {
 
 #define S struct alert_sync_stats
 const struct metric_desc alert_sync_metrics[] = {
-    METRIC(COUNTER, S, digests_sent, "tocsin_alert_sync_digests_sent_total", "Digests of this replica's alerts sent to peers."),
+    METRIC(COUNTER, S, digests_sent, "tocsin_alert_sync_digests_sent_total",
+           "Digests of this replica's alerts sent to peers."),
     METRIC(COUNTER, S, digests_received, "tocsin_alert_sync_digests_received_total",
            "Alert digests received from peers."),
-    METRIC(COUNTER, S, lists_sent, "tocsin_alert_sync_lists_sent_total", "Alert lists sent in response to a peer's digest."),
-    METRIC(COUNTER, S, fetches_sent, "tocsin_alert_sync_fetches_sent_total", "Requests for missing or outdated alerts sent to peers."),
-    METRIC(COUNTER, S, alerts_fetched, "tocsin_alert_sync_alerts_fetched_total", "Alerts requested from peers."),
-    METRIC(COUNTER, S, alerts_served, "tocsin_alert_sync_alerts_served_total", "Alerts sent to peers at their request."),
-    METRIC(COUNTER, S, refused, "tocsin_alert_sync_refused_total", "Alert sync messages rejected because they were malformed or did not come from a member."),
+    METRIC(COUNTER, S, lists_sent, "tocsin_alert_sync_lists_sent_total",
+           "Alert lists sent in response to a peer's digest."),
+    METRIC(COUNTER, S, fetches_sent, "tocsin_alert_sync_fetches_sent_total",
+           "Requests for missing or outdated alerts sent to peers."),
+    METRIC(COUNTER, S, alerts_fetched, "tocsin_alert_sync_alerts_fetched_total",
+           "Alerts requested from peers."),
+    METRIC(COUNTER, S, alerts_served, "tocsin_alert_sync_alerts_served_total",
+           "Alerts sent to peers at their request."),
+    METRIC(
+        COUNTER, S, refused, "tocsin_alert_sync_refused_total",
+        "Alert sync messages rejected because they were malformed or did not come from a member."),
 };
 #undef S
 const size_t alert_sync_metrics_count = ARRAY_LEN(alert_sync_metrics);
 
 uint64_t alert_sync_mix(uint64_t fp, bool resolved)
 {
-    uint64_t x = fp + (resolved ? 0x9e3779b97f4a7c15u : 0x3c6ef372fe94f82au); /* splitmix64's finaliser */
+    uint64_t x =
+        fp + (resolved ? 0x9e3779b97f4a7c15u : 0x3c6ef372fe94f82au); /* splitmix64's finaliser */
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
     x = (x ^ (x >> 27)) * 0x94d049bb133111ebu;
     return x ^ (x >> 31);
@@ -103,7 +111,8 @@ uint64_t alert_sync_mix(uint64_t fp, bool resolved)
 
 bool alert_sync_key(struct str key)
 {
-    return str_eq(key, STR(ALERT_SYNC_DIGEST)) || str_eq(key, STR(ALERT_SYNC_LIST)) || str_eq(key, STR(ALERT_SYNC_FETCH));
+    return str_eq(key, STR(ALERT_SYNC_DIGEST)) || str_eq(key, STR(ALERT_SYNC_LIST)) ||
+           str_eq(key, STR(ALERT_SYNC_FETCH));
 }
 
 /* ---- messages out ------------------------------------------------------------------------------------------------------ */
@@ -125,7 +134,8 @@ static void out_shift(struct alert_sync_out *out, bool to_pointers)
 {
     for (size_t i = 0; i < out->count; i++) {
         struct str *s = &out->msgs[i].bytes;
-        s->p = to_pointers ? out->bytes.p + (uintptr_t)s->p : (const char *)(uintptr_t)(s->p - out->bytes.p);
+        s->p = to_pointers ? out->bytes.p + (uintptr_t)s->p
+                           : (const char *)(uintptr_t)(s->p - out->bytes.p);
     }
 }
 
@@ -160,7 +170,8 @@ static void put_entry(struct buf *b, struct alert_sync_entry e)
 
 static struct alert_sync_entry get_entry(const char *p)
 {
-    return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8), (wall_ms)get_le64(p + 16) };
+    return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8),
+                                      (wall_ms)get_le64(p + 16) };
 }
 
 /* ---- peers ---------------------------------------------------------------------------------------------------------------- */
@@ -184,7 +195,8 @@ static void peer_free_one(struct sync_peer *p)
 
 static void peer_up(struct alert_sync *s, struct str name)
 {
-    if (name.n == 0 || name.n > NAME_BYTES_MAX || map_get(&s->by_name, name) || s->peers_count == PEERS_MAX)
+    if (name.n == 0 || name.n > NAME_BYTES_MAX || map_get(&s->by_name, name) ||
+        s->peers_count == PEERS_MAX)
         return;
     struct sync_peer *p = mem_alloc(sizeof *p + name.n);
     memcpy(p + 1, name.p, name.n);
@@ -194,7 +206,9 @@ static void peer_up(struct alert_sync *s, struct str name)
     map_put(&s->by_name, p->name, p);
     ASSERT(s->by_name.count == s->peers_count);
     /* A newcomer, or one that was away: do not wait for the round. Where many see it come, they do not all ask at once. */
-    s->round_at = mono_min(s->round_at, mono_add(s->now, (int64_t)rng_below(&s->rng, s->peers_count <= PEERS_FEW ? 50 : 1000)));
+    s->round_at = mono_min(
+        s->round_at,
+        mono_add(s->now, (int64_t)rng_below(&s->rng, s->peers_count <= PEERS_FEW ? 50 : 1000)));
 }
 
 static void peer_down(struct alert_sync *s, struct str name)
@@ -210,7 +224,8 @@ static void peer_down(struct alert_sync *s, struct str name)
     peer_free_one(p);
 }
 
-struct alert_sync *alert_sync_new(const struct alert_sync_config *config, struct alert_sync_stats *stats)
+struct alert_sync *alert_sync_new(const struct alert_sync_config *config,
+                                  struct alert_sync_stats *stats)
 {
     ASSERT(config->name.n > 0 && config->name.n <= NAME_BYTES_MAX);
     struct alert_sync *s = mem_alloc(sizeof *s + config->name.n);
@@ -254,14 +269,16 @@ static int64_t lasts_ms(const struct alert_sync *s)
 }
 
 /* To peers[0 .. n). */
-static void send_digest(struct alert_sync *s, struct sync_peer *const *peers, size_t n, const uint64_t hashes[ALERT_SYNC_BUCKETS])
+static void send_digest(struct alert_sync *s, struct sync_peer *const *peers, size_t n,
+                        const uint64_t hashes[ALERT_SYNC_BUCKETS])
 {
     const struct alert_sync_store *st = &s->config.store;
     size_t at = begin(s, s->round); /* the same bytes for all */
     struct entries entries = { &s->out->bytes, 0 };
     for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
         buf_le64(&s->out->bytes, hashes[b]);
-    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put, &entries);
+    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put,
+                 &entries);
     for (size_t i = 0; i < n; i++)
         end(s, peers[i], STR(ALERT_SYNC_DIGEST), at);
     counter_add(&s->stats->digests_sent, n);
@@ -393,8 +410,8 @@ static void take_message(struct alert_sync *s, struct str key, struct str bytes)
 {
     uint32_t round = 0;
     struct sync_peer *p = read_header(s, &bytes, &round);
-    bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST)) ? take_digest(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_LIST)) ? take_list(s, p, bytes, round)
+    bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST))  ? take_digest(s, p, bytes, round)
+                    : str_eq(key, STR(ALERT_SYNC_LIST))  ? take_list(s, p, bytes, round)
                     : str_eq(key, STR(ALERT_SYNC_FETCH)) ? take_fetch(p, bytes)
                                                          : false);
     if (!ok)
@@ -441,9 +458,10 @@ static void work_fetch(struct alert_sync *s, struct sync_peer *p)
     const struct alert_sync_store *st = &s->config.store;
     struct fetch_job *job = p->fetches;
     ASSERT(job->at < job->count); /* a job that is done was taken off */
-    size_t at = s->out->bytes.n; /* records have no header */
+    size_t at = s->out->bytes.n;  /* records have no header */
     uint64_t served = 0;
-    for (size_t i = 0; i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
+    for (size_t i = 0;
+         i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
         served += st->encode(st->arg, job->fps[job->at++], &s->out->bytes);
     if (s->out->bytes.n > at)
         end(s, p, STR(ALERT_SYNC_NEWS), at);
@@ -478,8 +496,8 @@ static void work(struct alert_sync *s)
         s->more = s->more || has_work(s->peers[i]);
 }
 
-void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall, const struct alert_sync_event *ev,
-                     struct alert_sync_out *out)
+void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
+                     const struct alert_sync_event *ev, struct alert_sync_out *out)
 {
     ASSERT(!mono_before(now, s->now));
     ASSERT(s->out == NULL); /* the store does not call back */

@@ -31,8 +31,9 @@
 #define ALERT_SYNC_FETCH  "tocsin.alert.fetch"
 
 #define ALERT_SYNC_INTERVAL_MS 15000
-#define ALERT_SYNC_RECENT_MS   60000 /* an end that is older matters only to who takes the alert for firing */
-#define ALERT_SYNC_BUCKETS     256 /* fingerprint >> 56 */
+#define ALERT_SYNC_RECENT_MS                                                                       \
+    60000 /* an end that is older matters only to who takes the alert for firing */
+#define ALERT_SYNC_BUCKETS 256 /* fingerprint >> 56 */
 
 struct alert_sync_entry {
     uint64_t fp;
@@ -59,7 +60,8 @@ struct alert_sync_store {
 uint64_t alert_sync_mix(uint64_t fp, bool resolved);
 
 struct alert_sync_stats {
-    struct counter digests_sent, digests_received, lists_sent, fetches_sent, alerts_fetched, alerts_served, refused;
+    struct counter digests_sent, digests_received, lists_sent, fetches_sent, alerts_fetched,
+        alerts_served, refused;
 };
 extern const struct metric_desc alert_sync_metrics[];
 extern const size_t alert_sync_metrics_count;
@@ -84,10 +86,10 @@ void alert_sync_out_deinit(struct alert_sync_out *out);
 
 enum alert_sync_event_kind {
     ALERT_SYNC_TIMER,
-    ALERT_SYNC_HURRY,     /* this process did not run for a while: the next exchange is now */
-    ALERT_SYNC_PEER_UP,   /* name: a tocsin member that is not this node */
+    ALERT_SYNC_HURRY,   /* this process did not run for a while: the next exchange is now */
+    ALERT_SYNC_PEER_UP, /* name: a tocsin member that is not this node */
     ALERT_SYNC_PEER_DOWN,
-    ALERT_SYNC_MESSAGE,   /* key (digest, list or fetch), bytes */
+    ALERT_SYNC_MESSAGE, /* key (digest, list or fetch), bytes */
 };
 struct alert_sync_event {
     enum alert_sync_event_kind kind;
@@ -95,11 +97,13 @@ struct alert_sync_event {
 };
 
 struct alert_sync;
-struct alert_sync *alert_sync_new(const struct alert_sync_config *config, struct alert_sync_stats *stats);
+struct alert_sync *alert_sync_new(const struct alert_sync_config *config,
+                                  struct alert_sync_stats *stats);
 void alert_sync_free(struct alert_sync *s);
-void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall, const struct alert_sync_event *ev,
-                     struct alert_sync_out *out);
+void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
+                     const struct alert_sync_event *ev, struct alert_sync_out *out);
 mono_ms alert_sync_deadline(const struct alert_sync *s);
-bool alert_sync_key(struct str key); /* one of the three that alert_sync_step() takes as ALERT_SYNC_MESSAGE */
+bool alert_sync_key(
+    struct str key); /* one of the three that alert_sync_step() takes as ALERT_SYNC_MESSAGE */
 
 #endif

@@ -21,7 +21,8 @@ static void read_again(struct gossip *g, struct gtimer *t);
 
 /* ---- life of a stream ------------------------------------------------------------------------------------------------- */
 
-static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role role, struct gossip_addr addr)
+static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role role,
+                                 struct gossip_addr addr)
 {
     struct stream *s = MEM_NEW(struct stream);
     s->id = id;
@@ -73,7 +74,8 @@ static void stream_free(struct gossip *g, struct stream *s)
         g->push_pulls--;
     ASSERT(g->push_pulls <= g->streams_accepted);
     map64_remove(&g->streams, s->id);
-    ASSERT(g->streams.count > 0 || g->stream_bytes + g->streams_accepted + g->user_streams == 0); /* the last one leaves no count behind */
+    ASSERT(g->streams.count > 0 || g->stream_bytes + g->streams_accepted + g->user_streams ==
+                                       0); /* the last one leaves no count behind */
     stream_reader_deinit(&s->reader);
     mem_free(s);
 }
@@ -120,7 +122,8 @@ static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
         e->addr = s->addr;
         e->bytes = effect_bytes(g, why);
     } else if (s->role == STREAM_PUSH_PULL && !ok) {
-        effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s", STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
+        effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s",
+                   STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
     }
     stream_free(g, s);
     compared(g, compare);
@@ -162,7 +165,8 @@ static void renew(struct gossip *g, struct stream *s)
 void exchange_abort(struct gossip *g, uint64_t id)
 {
     struct stream *s = map64_get(&g->streams, id);
-    ASSERT(s != NULL && s->role == STREAM_PING); /* others hold a blob, or somebody waits for their end */
+    ASSERT(s != NULL &&
+           s->role == STREAM_PING); /* others hold a blob, or somebody waits for their end */
     effect_add(g, GOSSIP_ABORT)->stream = s->id;
     stream_free(g, s);
 }
@@ -220,8 +224,10 @@ static void warn_of_size(struct gossip *g, const struct stream *s, size_t n)
         effect_log(g, LOG_WARN, "Full state of %zu bytes nears the %u that Alertmanager takes", n,
                    (unsigned)GOSSIP_STATE_BYTES_MAX);
     else
-        effect_log(g, LOG_WARN, "Full state of %zu bytes is over what Alertmanager takes; peer falls behind: %.*s", n,
-                   STR_ARG(gossip_addr_text(s->addr, text)));
+        effect_log(
+            g, LOG_WARN,
+            "Full state of %zu bytes is over what Alertmanager takes; peer falls behind: %.*s", n,
+            STR_ARG(gossip_addr_text(s->addr, text)));
 }
 
 static void write_state(struct gossip *g, struct stream *s, bool join, struct str state)
@@ -303,14 +309,16 @@ void exchange_heal(struct gossip *g, const struct node *n)
 /* tocsin NULL: of either kind. */
 static bool kind_alive(const struct gossip *g, const struct node *n, const void *tocsin)
 {
-    return n != g->self && n->state == GOSSIP_ALIVE && (!tocsin || n->tocsin == *(const bool *)tocsin);
+    return n != g->self && n->state == GOSSIP_ALIVE &&
+           (!tocsin || n->tocsin == *(const bool *)tocsin);
 }
 
 static bool comparing_with(const struct gossip *g, struct gossip_addr to)
 {
     const struct stream *s;
     for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
-        if (s->role == STREAM_PUSH_PULL && gossip_addr_eq(s->addr, to) && g->now.ms - s->start.ms < GOSSIP_COMPARE_MS)
+        if (s->role == STREAM_PUSH_PULL && gossip_addr_eq(s->addr, to) &&
+            g->now.ms - s->start.ms < GOSSIP_COMPARE_MS)
             return true; /* an older one may wait for a host that is gone */
     return false;
 }
@@ -486,7 +494,8 @@ static void push_pull_done(struct gossip *g, struct stream *s)
     if (type == MSG_ERR) {
         char line[300];
         int n = msg_err_decode(str_from(s->reader.body, 1), &text, &used) == MSG_OK
-                    ? snprintf(line, sizeof line, "remote error: %.*s", (int)(text.n < 200 ? text.n : 200), text.p)
+                    ? snprintf(line, sizeof line, "remote error: %.*s",
+                               (int)(text.n < 200 ? text.n : 200), text.p)
                     : 0;
         fail(g, s, str_of(line, (size_t)n));
     } else if (type != MSG_PUSH_PULL) {
@@ -547,7 +556,8 @@ static void read_on(struct gossip *g, struct stream *s)
         refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
-    ASSERT((result == STREAM_BUSY) == (s->reader.inflating != NULL) || result == STREAM_BAD); /* S3 */
+    ASSERT((result == STREAM_BUSY) == (s->reader.inflating != NULL) ||
+           result == STREAM_BAD); /* S3 */
     switch (result) {
     case STREAM_MORE:
         return;

@@ -28,21 +28,25 @@ struct gossip_config gossip_config_default(void)
 static bool config_check(const struct gossip_config *c, struct err *err)
 {
     if (c->name.n == 0 || c->name.n > GOSSIP_NAME_BYTES_MAX || !utf8_valid(c->name))
-        return err_set(err, ERR_INVALID, "node name must be 1 to %d bytes of UTF-8", GOSSIP_NAME_BYTES_MAX);
+        return err_set(err, ERR_INVALID, "node name must be 1 to %d bytes of UTF-8",
+                       GOSSIP_NAME_BYTES_MAX);
     if (c->meta.n > GOSSIP_META_BYTES_MAX)
-        return err_set(err, ERR_INVALID, "node meta data is longer than %d bytes", GOSSIP_META_BYTES_MAX);
+        return err_set(err, ERR_INVALID, "node meta data is longer than %d bytes",
+                       GOSSIP_META_BYTES_MAX);
     if (c->label.n > GOSSIP_LABEL_BYTES_MAX)
         return err_set(err, ERR_INVALID, "label is longer than %d bytes", GOSSIP_LABEL_BYTES_MAX);
     if (c->advertise.ip_bytes != 4 && c->advertise.ip_bytes != 16)
         return err_set(err, ERR_INVALID, "no advertise address");
-    if (c->gossip_interval_ms <= 0 || c->probe_interval_ms <= 0 || c->probe_timeout_ms <= 0 || c->tcp_timeout_ms <= 0)
+    if (c->gossip_interval_ms <= 0 || c->probe_interval_ms <= 0 || c->probe_timeout_ms <= 0 ||
+        c->tcp_timeout_ms <= 0)
         return err_set(err, ERR_INVALID, "intervals and timeouts of the cluster must be positive");
     if (c->keyring && !c->nonce)
         return err_set(err, ERR_INVALID, "encryption without a source of nonces");
     return true;
 }
 
-struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats, struct err *err)
+struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats,
+                          struct err *err)
 {
     if (!config_check(config, err))
         return NULL;
@@ -60,7 +64,9 @@ struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stat
     rng_seed(&g->rng, config->seed);
     g->hash_seed = rng_u64(&g->rng);
     size_t half = config->peers_configured / 2;
-    g->gossip_nodes = half <= 3 ? 3 : half > GOSSIP_DIRECT_MEMBERS ? GOSSIP_DIRECT_MEMBERS : (unsigned)half;
+    g->gossip_nodes = half <= 3                      ? 3
+                      : half > GOSSIP_DIRECT_MEMBERS ? GOSSIP_DIRECT_MEMBERS
+                                                     : (unsigned)half;
     g->next_stream = 1;
     gauge_set(&stats->enabled, 1);
     if (stats->peer_info)
@@ -171,16 +177,18 @@ static bool consistent(const struct gossip *g)
         const struct node *n = g->nodes[i];
         bool suspicion = n->extra && n->extra->suspicion;
         members += node_is_member(n);
-        if (n->at != i || node_find(g, node_name(n)) != n || suspicion != (n->state == GOSSIP_SUSPECT))
+        if (n->at != i || node_find(g, node_name(n)) != n ||
+            suspicion != (n->state == GOSSIP_SUSPECT))
             return false;
     }
     return members == g->members_count && (g->probe.phase == PROBE_IDLE) == (g->probe.node == NULL);
 }
 #endif
 
-void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, struct gossip_out *out)
+void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
+                 struct gossip_out *out)
 {
-    ASSERT(g->out == NULL); /* G3 */
+    ASSERT(g->out == NULL);            /* G3 */
     ASSERT(!mono_before(now, g->now)); /* G1 */
     g->now = now;
     g->logs = 0;

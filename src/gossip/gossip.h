@@ -31,9 +31,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GOSSIP_OWN_PREFIX  "tocsin." /* keys of tocsin's own start with it */
-#define GOSSIP_META        "tc\1"    /* first bytes of a tocsin node's Meta; the third is the version of what is ours */
-#define GOSSIP_META_BYTES  3
+#define GOSSIP_OWN_PREFIX "tocsin." /* keys of tocsin's own start with it */
+#define GOSSIP_META                                                                                \
+    "tc\1" /* first bytes of a tocsin node's Meta; the third is the version of what is ours */
+#define GOSSIP_META_BYTES 3
 
 /* What a peer said is passed on, unchanged and once, if it was news here and not longer than this in all: longer data came
  * by TCP to everybody already. */
@@ -42,7 +43,8 @@
 /* ---- addresses ------------------------------------------------------------------------------------------------- */
 
 struct gossip_addr {
-    uint8_t ip[16];   /* the first ip_bytes count; kept as received, so 4 and v4-in-16 differ, as upstream's do */
+    uint8_t ip
+        [16]; /* the first ip_bytes count; kept as received, so 4 and v4-in-16 differ, as upstream's do */
     uint8_t ip_bytes; /* 4 or 16; 0: none */
     uint16_t port;
 };
@@ -68,22 +70,29 @@ struct gossip_keyring;
 /* A key file: one base64 key a line, first = primary; blank lines and # lines skipped. ERR_INVALID names the line:
  * duplicates, other lengths, bad base64, no key at all. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err);
-MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count, struct err *err); /* 1 to 64 */
+MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count,
+                                                    struct err *err); /* 1 to 64 */
 void gossip_keyring_free(struct gossip_keyring *k);
 
 /* ---- configuration ---------------------------------------------------------------------------------------------- */
 
 struct gossip_config {
-    struct str name;              /* of this node, 1 ... 255 bytes of UTF-8 */
-    struct gossip_addr advertise; /* what others dial; its port is the default for records without one */
-    struct str meta;              /* GOSSIP_META, or empty to look like an upstream node; at most 512 bytes */
-    struct str label;             /* at most 255 bytes */
+    struct str name; /* of this node, 1 ... 255 bytes of UTF-8 */
+    struct gossip_addr
+        advertise;    /* what others dial; its port is the default for records without one */
+    struct str meta;  /* GOSSIP_META, or empty to look like an upstream node; at most 512 bytes */
+    struct str label; /* at most 255 bytes */
     uint64_t seed;
-    size_t at_word;          /* new names that are members without having answered; 0: all, as upstream. With a key: all */
-    size_t peers_configured; /* number of --cluster.peer: sets gossip nodes and the user messages' retransmits */
-    int64_t gossip_interval_ms, probe_interval_ms, probe_timeout_ms, pushpull_interval_ms, tcp_timeout_ms;
+    size_t
+        at_word; /* new names that are members without having answered; 0: all, as upstream. With a key: all */
+    size_t
+        peers_configured; /* number of --cluster.peer: sets gossip nodes and the user messages' retransmits */
+    int64_t gossip_interval_ms, probe_interval_ms, probe_timeout_ms, pushpull_interval_ms,
+        tcp_timeout_ms;
     struct gossip_keyring *keyring; /* taken over; NULL: no encryption */
-    void (*nonce)(void *arg, uint8_t nonce[12]); /* unpredictable is not needed, never repeated is; with a keyring */
+    void (*nonce)(
+        void *arg,
+        uint8_t nonce[12]); /* unpredictable is not needed, never repeated is; with a keyring */
     void *nonce_arg;
 };
 /* The flags' defaults; name, addresses, label and seed are the caller's to set. */
@@ -98,13 +107,16 @@ struct gossip_stats {
     struct counter sent_full, sent_update, sent_size_full, sent_size_update;
     struct metric_vec *alive_messages, *pings_seconds, *peer_info;
     struct metric_vec *oversized_sent, *oversized_failed, *oversized_dropped, *oversize_seconds;
-    struct counter packets_received, packets_sent, packets_dropped_label, packets_dropped_crypt, packets_dropped_bad;
-    struct counter streams_dropped_label, streams_dropped_crypt, streams_dropped_bad, streams_refused;
+    struct counter packets_received, packets_sent, packets_dropped_label, packets_dropped_crypt,
+        packets_dropped_bad;
+    struct counter streams_dropped_label, streams_dropped_crypt, streams_dropped_bad,
+        streams_refused;
     struct counter nodes_refused, merges_refused, outbox_dropped;
 };
 extern const struct metric_desc gossip_metrics[];
 extern const size_t gossip_metrics_count;
-void gossip_stats_init(struct gossip_stats *s); /* creates the vectors and the children that exist from the start */
+void gossip_stats_init(
+    struct gossip_stats *s); /* creates the vectors and the children that exist from the start */
 void gossip_stats_deinit(struct gossip_stats *s);
 
 /* ---- events ------------------------------------------------------------------------------------------------------ */
@@ -118,17 +130,17 @@ enum gossip_event_kind {
     GOSSIP_STREAM_OPENED,   /* a dial worked */
     GOSSIP_STREAM_BYTES,    /* bytes arrived on stream */
     GOSSIP_STREAM_EOF,      /* the other side will send no more */
-    GOSSIP_STREAM_CLOSED,   /* stream is gone, or could not be dialled; bytes = why (empty: normal) */
-    GOSSIP_STREAM_REFUSED,  /* as CLOSED: the dial was refused, so nobody listens at the address */
-    GOSSIP_BROADCAST,       /* key, bytes: tell everyone. Under upstream's keys one length-delimited record; under our
+    GOSSIP_STREAM_CLOSED, /* stream is gone, or could not be dialled; bytes = why (empty: normal) */
+    GOSSIP_STREAM_REFUSED, /* as CLOSED: the dial was refused, so nobody listens at the address */
+    GOSSIP_BROADCAST, /* key, bytes: tell everyone. Under upstream's keys one length-delimited record; under our
                              * own any message. relay: heard from a peer, pass it on unchanged */
-    GOSSIP_SEND,            /* key, bytes: tell the node `name` only, which must be a tocsin */
-    GOSSIP_STATE,           /* answer to GOSSIP_NEED_STATE `tag`: bytes = a serialised FullState */
-    GOSSIP_JOIN,            /* push/pull with addr, Join = true; answered by GOSSIP_JOINED `tag` */
-    GOSSIP_COMPARE,         /* push/pull with the members that are no tocsin, and some that are: what was missed is needed now.
+    GOSSIP_SEND,  /* key, bytes: tell the node `name` only, which must be a tocsin */
+    GOSSIP_STATE, /* answer to GOSSIP_NEED_STATE `tag`: bytes = a serialised FullState */
+    GOSSIP_JOIN,  /* push/pull with addr, Join = true; answered by GOSSIP_JOINED `tag` */
+    GOSSIP_COMPARE, /* push/pull with the members that are no tocsin, and some that are: what was missed is needed now.
                              * tag, if not 0: answered by GOSSIP_COMPARED when all of them are over */
-    GOSSIP_LEAVE,           /* say good-bye; answered by GOSSIP_LEFT */
-    GOSSIP_KEYRING,         /* keyring replaces the present one (taken over) */
+    GOSSIP_LEAVE,   /* say good-bye; answered by GOSSIP_LEFT */
+    GOSSIP_KEYRING, /* keyring replaces the present one (taken over) */
 };
 
 struct gossip_event {
@@ -143,17 +155,17 @@ struct gossip_event {
 /* ---- effects ----------------------------------------------------------------------------------------------------- */
 
 enum gossip_effect_kind {
-    GOSSIP_SEND_PACKET,    /* bytes to addr, from the bound socket */
-    GOSSIP_DIAL,           /* open `stream` (odd) to addr; answer with OPENED or CLOSED */
-    GOSSIP_WRITE,          /* bytes on stream */
-    GOSSIP_CLOSE,          /* when what was written has gone out, shut the stream; no further events about it */
-    GOSSIP_ABORT,          /* at once; no further events about it */
-    GOSSIP_DELIVER,        /* key, bytes from addr; full: part of a push/pull, else a user message */
-    GOSSIP_NEED_STATE,     /* answer with GOSSIP_STATE `tag`; own: include tocsin's own keys */
-    GOSSIP_MEMBER_JOINED,  /* name, addr, bytes = Meta, tocsin; self counts */
-    GOSSIP_MEMBER_LEFT,    /* name, addr, tocsin; dead: by failure, and its process may run still, only paused or cut off;
+    GOSSIP_SEND_PACKET, /* bytes to addr, from the bound socket */
+    GOSSIP_DIAL,        /* open `stream` (odd) to addr; answer with OPENED or CLOSED */
+    GOSSIP_WRITE,       /* bytes on stream */
+    GOSSIP_CLOSE, /* when what was written has gone out, shut the stream; no further events about it */
+    GOSSIP_ABORT,         /* at once; no further events about it */
+    GOSSIP_DELIVER,       /* key, bytes from addr; full: part of a push/pull, else a user message */
+    GOSSIP_NEED_STATE,    /* answer with GOSSIP_STATE `tag`; own: include tocsin's own keys */
+    GOSSIP_MEMBER_JOINED, /* name, addr, bytes = Meta, tocsin; self counts */
+    GOSSIP_MEMBER_LEFT, /* name, addr, tocsin; dead: by failure, and its process may run still, only paused or cut off;
                             * else it said good-bye, or nobody listens at its address any more */
-    GOSSIP_MEMBER_ENDED,   /* name: of one that left dead is now known that its process does not run */
+    GOSSIP_MEMBER_ENDED, /* name: of one that left dead is now known that its process does not run */
     GOSSIP_MEMBER_UPDATED, /* Meta changed */
     GOSSIP_JOINED,         /* tag, ok; bytes = why not */
     GOSSIP_COMPARED,       /* tag */
@@ -186,12 +198,14 @@ struct gossip;
 /* stats must outlive the mesh and may be shared by several of them on one thread; zeroed instead of initialised, it
  * goes without the vectors (simulations). ERR_INVALID: name, meta, label or
  * address out of range. */
-MUST_CHECK struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats, struct err *err);
+MUST_CHECK struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats,
+                                     struct err *err);
 void gossip_free(struct gossip *g);
 
 /* Advance the mesh by one event at `now`, which never goes back. Appends to `out` what must happen next. Never blocks;
  * bounded work. */
-void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, struct gossip_out *out);
+void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
+                 struct gossip_out *out);
 
 /* When gossip_step() wants to be called again even if nothing arrives; the past means at once. */
 mono_ms gossip_deadline(const struct gossip *g);
@@ -207,7 +221,8 @@ struct gossip_member {
     uint32_t incarnation;
     bool tocsin, is_self;
 };
-size_t gossip_nodes_count(const struct gossip *g);   /* the whole list, dead and left ones not yet reaped included */
+size_t gossip_nodes_count(
+    const struct gossip *g); /* the whole list, dead and left ones not yet reaped included */
 size_t gossip_members_count(const struct gossip *g); /* not dead, not left; self counts */
 /* i < gossip_nodes_count(), in no particular order. */
 void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m);
@@ -220,7 +235,8 @@ MUST_CHECK bool gossip_part_decode(struct str part, struct str *key, struct str 
 /* Appends one part to a FullState; an empty FullState is an empty buffer. */
 void gossip_full_state_add(struct buf *out, struct str key, struct str data);
 /* Walks a FullState: cut one part off *rest. False at the end; *bad is set if the rest does not decode. */
-MUST_CHECK bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data, bool *bad);
+MUST_CHECK bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data,
+                                       bool *bad);
 
 bool gossip_key_is_own(struct str key);
 

@@ -93,11 +93,12 @@ struct node {
     uint8_t state; /* enum gossip_state */
     uint8_t name_bytes;
     bool tocsin;
-    bool ended; /* refused a stream since it was heard of last: a process that is only paused would not */
+    bool
+        ended; /* refused a stream since it was heard of last: a process that is only paused would not */
     uint16_t meta_bytes;
     uint32_t incarnation;
-    uint32_t at; /* in g->nodes */
-    char *meta;  /* owned, unless it is shared with g->self */
+    uint32_t at;     /* in g->nodes */
+    char *meta;      /* owned, unless it is shared with g->self */
     mono_ms changed; /* when the state became what it is */
     struct node_extra *extra;
     char name[];
@@ -181,13 +182,13 @@ struct stream {
     struct gtimer again; /* the reader has more to do */
     struct gossip_addr addr;
     struct stream_reader reader;
-    bool join;      /* push/pull by GOSSIP_JOIN: tell tag how it went */
-    bool own;       /* push/pull: tocsin's own keys go along */
+    bool join;               /* push/pull by GOSSIP_JOIN: tell tag how it went */
+    bool own;                /* push/pull: tocsin's own keys go along */
     bool accepted_push_pull; /* counts in g->push_pulls */
     uint64_t tag;
     mono_ms start;
-    struct blob *blob;  /* STREAM_USER */
-    struct node *node;  /* STREAM_USER: whose outbox; NULL once reaped */
+    struct blob *blob; /* STREAM_USER */
+    struct node *node; /* STREAM_USER: whose outbox; NULL once reaped */
 };
 
 /* A message by TCP to several members: sealed once, counted. */
@@ -199,7 +200,9 @@ struct blob {
 
 /* ---- user messages that wait to be sent at once -------------------------------------------------------------------- */
 
-#define BATCH_KEY GOSSIP_OWN_PREFIX "batch" /* a Part whose data is a FullState of several, between tocsin nodes by TCP */
+#define BATCH_KEY                                                                                  \
+    GOSSIP_OWN_PREFIX                                                                              \
+        "batch" /* a Part whose data is a FullState of several, between tocsin nodes by TCP */
 
 struct fresh {
     struct str key, data; /* behind the struct */
@@ -269,10 +272,12 @@ static inline struct buf *new_message(struct gossip *g)
 }
 
 /* out.c */
-void out_begin(struct gossip *g, struct gossip_out *out); /* effects go there until g->out is NULL again */
+void out_begin(struct gossip *g,
+               struct gossip_out *out); /* effects go there until g->out is NULL again */
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
-struct str effect_bytes(struct gossip *g, struct str s); /* a copy that lives as long as the effects */
-struct str effect_sealed(struct gossip *g);              /* the same of g->sealed, which is emptied */
+struct str effect_bytes(struct gossip *g,
+                        struct str s);      /* a copy that lives as long as the effects */
+struct str effect_sealed(struct gossip *g); /* the same of g->sealed, which is emptied */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* nodes.c */
@@ -288,7 +293,8 @@ struct node *node_add(struct gossip *g, struct str name);
 void node_set_meta(struct gossip *g, struct node *n, struct str meta);
 /* Stores up to k distinct random nodes that pass the filter in `picked`, and returns their number. */
 typedef bool node_filter(const struct gossip *g, const struct node *n, const void *arg);
-size_t members_pick(struct gossip *g, size_t k, node_filter *accept, const void *arg, struct node **picked);
+size_t members_pick(struct gossip *g, size_t k, node_filter *accept, const void *arg,
+                    struct node **picked);
 /* Puts g->nodes into a new random order. */
 void nodes_shuffle(struct gossip *g);
 /* Frees the records of nodes that failed or left over GOSSIP_TO_DEAD_MS ago. No probe may be running. */
@@ -362,11 +368,13 @@ uint32_t transmit_limit(unsigned mult, size_t nodes);
 void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
 /* A message by packet, with what the queues have piggybacked if there is room. */
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback);
-void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc); /* g->parts, and nothing of the queues */
+void spread_send_parts(struct gossip *g, struct gossip_addr to,
+                       bool crc); /* g->parts, and nothing of the queues */
 void spread_broadcast(struct gossip *g, struct str key, struct str data, bool relay);
 void spread_direct(struct gossip *g, struct str name, struct str key, struct str data);
-void spread_user(struct gossip *g, struct gossip_addr from, struct str payload); /* a Part arrived */
-void spread_arm(struct gossip *g); /* after a step: the next gossip, if anything is queued */
+void spread_user(struct gossip *g, struct gossip_addr from,
+                 struct str payload); /* a Part arrived */
+void spread_arm(struct gossip *g);    /* after a step: the next gossip, if anything is queued */
 void spread_full_state(struct gossip *g, struct gossip_addr from, struct str state);
 void spread_deinit(struct gossip *g);
 /* May something be sent to an address that no member has? It counts. */
@@ -393,7 +401,8 @@ void exchange_forget_node(struct gossip *g, const struct node *n);
 void exchange_deinit(struct gossip *g);
 
 /* outbox.c */
-struct blob *blob_new(struct gossip *g, struct str key, struct str data); /* one reference; NULL: over a bound */
+struct blob *blob_new(struct gossip *g, struct str key,
+                      struct str data); /* one reference; NULL: over a bound */
 void blob_release(struct gossip *g, struct blob *b);
 void outbox_put(struct gossip *g, struct node *n, struct blob *b); /* retains */
 void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms);

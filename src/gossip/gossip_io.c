@@ -24,19 +24,23 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#define MAIL_MAX 65536 /* commands that wait; past it a broadcast is refused and push/pull repairs */
+#define MAIL_MAX                                                                                   \
+    65536 /* commands that wait; past it a broadcast is refused and push/pull repairs */
 #define MEMBERS_AT_WORD 8 /* of an open mesh: more than a usual cluster has */
-#define NAME_JOIN_TAG (UINT64_C(1) << 63) /* joins made for PEER_JOIN_NAME; the peer layer's own tags are small */
+#define NAME_JOIN_TAG                                                                              \
+    (UINT64_C(1) << 63) /* joins made for PEER_JOIN_NAME; the peer layer's own tags are small */
 
 #define S struct gossip_io_stats
 const struct metric_desc gossip_io_metrics[] = {
     METRIC(COUNTER, S, tls_packet_bytes_sent, "alertmanager_tls_transport_packet_bytes_sent_total",
            "Payload bytes of gossip packets written to TLS connections."),
-    METRIC(COUNTER, S, tls_packet_bytes_received, "alertmanager_tls_transport_packet_bytes_received_total",
+    METRIC(COUNTER, S, tls_packet_bytes_received,
+           "alertmanager_tls_transport_packet_bytes_received_total",
            "Payload bytes of gossip packets read from TLS connections."),
     METRIC(COUNTER, S, tls_streams_sent, "alertmanager_tls_transport_stream_connections_sent_total",
            "Gossip streams that this replica opened over TLS."),
-    METRIC(COUNTER, S, tls_streams_received, "alertmanager_tls_transport_stream_connections_received_total",
+    METRIC(COUNTER, S, tls_streams_received,
+           "alertmanager_tls_transport_stream_connections_received_total",
            "Gossip streams that peers opened to this replica over TLS."),
     METRIC(COUNTER, S, tls_read_errors, "alertmanager_tls_transport_read_errors_total",
            "Failed reads on TLS connections from peers."),
@@ -52,7 +56,8 @@ const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 
 struct io_mail {
     struct mail mail;
-    struct gossip_event event; /* its texts are behind the struct, but for a state; its keyring is owned */
+    struct gossip_event
+        event; /* its texts are behind the struct, but for a state; its keyring is owned */
     struct buf state;
     struct tls_client *client; /* not NULL: these two instead of an event */
     struct tls_server *server;
@@ -91,8 +96,8 @@ struct gossip_io {
     char name[256], warning[200];
     size_t name_bytes;
     bool started, told_started, closing;
-    unsigned depth; /* of steps within steps */
-    bool view_due;  /* the view has changed since it was told */
+    unsigned depth;              /* of steps within steps */
+    bool view_due;               /* the view has changed since it was told */
     _Atomic int64_t expected_ms; /* when the timer fires at the latest */
     _Atomic uint64_t pauses;
 };
@@ -183,11 +188,12 @@ static void tell_member(struct gossip_io *io, const struct gossip_effect *e)
                              .addr = e->addr,
                              .dead = e->dead };
     if (io->events.member) /* before the view that has it */
-        io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, e->tocsin, e->is_self);
+        io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, e->tocsin,
+                          e->is_self);
     peer_do(io, &ev);
     if (!e->is_self)
-        LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "NotifyLeave" : "NotifyJoin", LOG_CSTR("component", "cluster"),
-               LOG_STR("node", e->name));
+        LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "NotifyLeave" : "NotifyJoin",
+               LOG_CSTR("component", "cluster"), LOG_STR("node", e->name));
 }
 
 static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str why)
@@ -200,7 +206,9 @@ static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str 
             snprintf(j->why, sizeof j->why, "%.*s", (int)(why.n < 150 ? why.n : 150), why.p);
         if (--j->waiting > 0)
             return;
-        ev = (struct peer_event){ .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why) };
+        ev = (struct peer_event){
+            .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why)
+        };
     }
     peer_do(io, &ev);
     mem_free(j);
@@ -273,7 +281,8 @@ static void gossip_do(struct gossip_io *io, const struct gossip_event *ev)
 
 /* ---- names ------------------------------------------------------------------------------------------------------------------ */
 
-static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossip_addr *addrs, size_t count, struct str why)
+static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossip_addr *addrs,
+                     size_t count, struct str why)
 {
     if (count == 0) {
         struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = peer_tag, .bytes = why };
@@ -288,7 +297,9 @@ static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossi
     for (size_t i = 0; i < count; i++)
         map64_put(&io->name_joins, NAME_JOIN_TAG | (first + i), j);
     for (size_t i = 0; i < count; i++) {
-        struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = addrs[i], .tag = NAME_JOIN_TAG | (first + i) };
+        struct gossip_event ev = { .kind = GOSSIP_JOIN,
+                                   .addr = addrs[i],
+                                   .tag = NAME_JOIN_TAG | (first + i) };
         gossip_do(io, &ev);
     }
 }
@@ -309,7 +320,12 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
     if (join) {
         join_all(io, tag, found, n, why);
     } else {
-        struct peer_event ev = { .kind = PEER_RESOLVED, .tag = tag, .ok = ok, .addrs = found, .addrs_count = n, .bytes = why };
+        struct peer_event ev = { .kind = PEER_RESOLVED,
+                                 .tag = tag,
+                                 .ok = ok,
+                                 .addrs = found,
+                                 .addrs_count = n,
+                                 .bytes = why };
         peer_do(io, &ev);
     }
     arm(io);
@@ -320,7 +336,8 @@ static void look_up(struct gossip_io *io, const struct peer_effect *e, bool join
     struct lookup *l = MEM_NEW(struct lookup);
     *l = (struct lookup){ .io = io, .peer_tag = e->tag, .join = join };
     map64_put(&io->lookups, e->tag, l);
-    l->handle = dns_resolve(io->dns, e->host, e->port, mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
+    l->handle = dns_resolve(io->dns, e->host, e->port,
+                            mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
 }
 
 static void tell_started(struct gossip_io *io, struct str fatal)
@@ -377,7 +394,8 @@ static void peer_do(struct gossip_io *io, const struct peer_event *ev)
 
 /* ---- from the transport ------------------------------------------------------------------------------------------------------ */
 
-static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes)
+static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream,
+                         struct gossip_addr addr, struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
     gossip_do(arg, &ev);
@@ -432,12 +450,14 @@ static bool post(struct gossip_io *io, struct io_mail *m)
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
 {
-    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
+    return post(io, mail_new((struct gossip_event){
+                        .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
 }
 
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes)
 {
-    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
+    return post(io, mail_new((struct gossip_event){
+                        .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
 }
 
 void gossip_io_state_take(struct gossip_io *io, uint64_t tag, struct buf *state)
@@ -462,7 +482,8 @@ bool gossip_io_leave(struct gossip_io *io)
 
 bool gossip_io_set_keyring(struct gossip_io *io, struct gossip_keyring *keyring)
 {
-    struct io_mail *m = mail_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
+    struct io_mail *m =
+        mail_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
     if (mailbox_post(io->mailbox, &m->mail))
         return true;
     mem_free(m); /* the keyring stays the caller's */
@@ -480,21 +501,26 @@ bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct t
 /* ---- addresses ------------------------------------------------------------------------------------------------------------------------ */
 
 /* No bytes of an address: all of them, of both families. That is what 0.0.0.0 means, too, and upstream takes a name for it. */
-static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr *bind, struct err *err)
+static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr *bind,
+                      struct err *err)
 {
     struct str host, port;
     const char *why;
     uint64_t n;
     struct ip ip;
     if (!host_port_split(text, &host, &port, &why))
-        return err_set(err, ERR_INVALID, "invalid listen address: address %.*s: %s", STR_ARG(text), why);
+        return err_set(err, ERR_INVALID, "invalid listen address: address %.*s: %s", STR_ARG(text),
+                       why);
     if (!num_parse_u64(port, 10, &n) || n > 65535)
-        return err_set(err, ERR_INVALID, "invalid listen address: wrong port \"%.*s\"", STR_ARG(port));
+        return err_set(err, ERR_INVALID, "invalid listen address: wrong port \"%.*s\"",
+                       STR_ARG(port));
     *bind = (struct gossip_addr){ .port = (uint16_t)n };
     if (host.n == 0)
         return true;
     if (!ip_parse(host, &ip)) {
-        snprintf(io->warning, sizeof io->warning, "--cluster.listen-address: \"%.*s\" is not an IP address; this node listens on all of its addresses",
+        snprintf(io->warning, sizeof io->warning,
+                 "--cluster.listen-address: \"%.*s\" is not an IP address; this node listens on "
+                 "all of its addresses",
                  (int)(host.n < 60 ? host.n : 60), host.p);
         return true;
     }
@@ -509,7 +535,8 @@ static bool port_alone(struct str text, uint16_t *port)
     struct str host, digits;
     const char *why;
     uint64_t n;
-    if (!host_port_split(text, &host, &digits, &why) || host.n || !num_parse_u64(digits, 10, &n) || n > 65535)
+    if (!host_port_split(text, &host, &digits, &why) || host.n || !num_parse_u64(digits, 10, &n) ||
+        n > 65535)
         return false;
     *port = (uint16_t)n;
     return true;
@@ -517,12 +544,15 @@ static bool port_alone(struct str text, uint16_t *port)
 
 /* The address to advertise: the flag; else the bound address if it is one; else a private address of the machine; else,
  * if allowed, a public one. */
-static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound, struct gossip_addr *out, struct err *err)
+static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound,
+                             struct gossip_addr *out, struct err *err)
 {
     struct ip ip = gossip_addr_ip(bound);
     uint16_t port = 0;
     if (o->advertise.n > 0 && !port_alone(o->advertise, &port))
-        return gossip_addr_parse(o->advertise, out) || err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(o->advertise));
+        return gossip_addr_parse(o->advertise, out) ||
+               err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"",
+                       STR_ARG(o->advertise));
     if (port)
         bound.port = port;
     *out = bound;
@@ -530,8 +560,10 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
         return true;
     if (!netif_private_ip(&ip) && !(o->allow_public_advertise && netif_public_ip(&ip)))
         return err_set(err, ERR_UNAVAILABLE,
-                       "couldn't deduce an advertise address: no private IP found, explicit advertise addr not provided "
-                       "(--cluster.advertise-address=IP:PORT names one, --cluster.listen-address= is for an instance without a cluster)");
+                       "couldn't deduce an advertise address: no private IP found, explicit "
+                       "advertise addr not provided "
+                       "(--cluster.advertise-address=IP:PORT names one, --cluster.listen-address= "
+                       "is for an instance without a cluster)");
     *out = gossip_addr_of(ip, bound.port);
     return true;
 }
@@ -551,8 +583,10 @@ static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_option
             continue;
         char text[GOSSIP_ADDR_TEXT_MAX];
         snprintf(io->warning, sizeof io->warning,
-                 "this node advertises itself on an unroutable address %s, at which peer %.*s will not find it",
-                 gossip_addr_text(io->advertised, text).p, (int)(host.n < 60 ? host.n : 60), host.p);
+                 "this node advertises itself on an unroutable address %s, at which peer %.*s will "
+                 "not find it",
+                 gossip_addr_text(io->advertised, text).p, (int)(host.n < 60 ? host.n : 60),
+                 host.p);
         return;
     }
 }
@@ -578,7 +612,8 @@ static void choose_name(struct gossip_io *io, struct str name)
     memcpy(io->name, name.p, io->name_bytes);
 }
 
-static bool open_cores(struct gossip_io *io, const struct gossip_io_options *o, struct gossip_keyring **keyring, struct err *err)
+static bool open_cores(struct gossip_io *io, const struct gossip_io_options *o,
+                       struct gossip_keyring **keyring, struct err *err)
 {
     struct gossip_config g = gossip_config_default();
     g.name = gossip_io_name(io);

@@ -44,7 +44,8 @@ struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err)
             err_set(err, ERR_INVALID, "line %u: too many keys", number);
             goto out;
         }
-        buf_reserve(&raw[count], 64); /* decoding never moves the bytes and so leaves no copy behind */
+        buf_reserve(&raw[count],
+                    64); /* decoding never moves the bytes and so leaves no copy behind */
         bool ok = line.n <= 64 && base64_decode(line, BASE64_STD, &raw[count]);
         keys[count] = buf_view(&raw[count]);
         count++;

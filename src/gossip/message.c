@@ -98,7 +98,8 @@ void msg_accuse_encode(struct buf *out, enum message_type type, const struct msg
 
 void msg_alive_encode(struct buf *out, const struct msg_alive *m)
 {
-    ASSERT(m->vsn.n >= VSN_BYTES); /* what is shorter kills others; a message that was received may have more */
+    ASSERT(m->vsn.n >=
+           VSN_BYTES); /* what is shorter kills others; a message that was received may have more */
     begin(out, MSG_ALIVE, 6);
     put_str(out, STR("Addr"), m->addr);
     put_u64(out, STR("Incarnation"), m->incarnation);
@@ -160,8 +161,10 @@ struct field {
     size_t offset;
     size_t nil_offset; /* FIELD_STR: of a bool "was nil"; 0: nobody asks */
 };
-#define FIELD(type, member, key_, kind_) { .key = (key_), .kind = (kind_), .offset = offsetof(type, member) }
-#define FIELD_OR_NIL(type, member, key_, nil) { (key_), FIELD_STR, offsetof(type, member), offsetof(type, nil) }
+#define FIELD(type, member, key_, kind_)                                                           \
+    { .key = (key_), .kind = (kind_), .offset = offsetof(type, member) }
+#define FIELD_OR_NIL(type, member, key_, nil)                                                      \
+    { (key_), FIELD_STR, offsetof(type, member), offsetof(type, nil) }
 
 static void read_value(struct msgpack_reader *r, const struct field *f, void *out)
 {
@@ -171,7 +174,8 @@ static void read_value(struct msgpack_reader *r, const struct field *f, void *ou
     case FIELD_STR:
         if (msgpack_str(r, (struct str *)(void *)at)) {
             if (f->nil_offset != 0)
-                *(bool *)(void *)((char *)out + f->nil_offset) = ((struct str *)(void *)at)->p == NULL;
+                *(bool *)(void *)((char *)out + f->nil_offset) =
+                    ((struct str *)(void *)at)->p == NULL;
             if (((struct str *)(void *)at)->p == NULL)
                 *(struct str *)(void *)at = STR_EMPTY;
         }
@@ -229,7 +233,8 @@ static enum msg_result span(struct str s, size_t *used)
         if (at >= s.n)
             return MSG_SHORT;
         uint8_t c = (uint8_t)s.p[at++];
-        size_t length_bytes = 0, body = 0, per = 0; /* per: values for each counted item of a container */
+        size_t length_bytes = 0, body = 0,
+               per = 0; /* per: values for each counted item of a container */
         uint64_t count = 0;
         if (c <= 0x7f || c >= 0xe0 || c == 0xc0 || c == 0xc2 || c == 0xc3) {
             body = 0;
@@ -287,8 +292,8 @@ static enum msg_result span(struct str s, size_t *used)
 }
 
 /* As read_map for the front of a stream. */
-static enum msg_result read_front(struct str body, const struct field *fields, size_t fields_count, void *out,
-                                  size_t *used)
+static enum msg_result read_front(struct str body, const struct field *fields, size_t fields_count,
+                                  void *out, size_t *used)
 {
     enum msg_result result = span(body, used);
     if (result != MSG_OK)
@@ -397,7 +402,8 @@ enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *use
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used)
 {
     *bytes = 0;
-    return read_front(body, &(struct field){ .key = "UserMsgLen", .kind = FIELD_I64 }, 1, bytes, used);
+    return read_front(body, &(struct field){ .key = "UserMsgLen", .kind = FIELD_I64 }, 1, bytes,
+                      used);
 }
 
 enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used)
@@ -406,7 +412,8 @@ enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used)
     return read_front(body, &(struct field){ .key = "Error", .kind = FIELD_STR }, 1, text, used);
 }
 
-enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed, size_t *used)
+enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed,
+                                    size_t *used)
 {
     struct compress_body {
         uint64_t algo;

@@ -77,9 +77,11 @@ void msg_nack_encode(struct buf *out, const struct msg_nack *m);
 void msg_accuse_encode(struct buf *out, enum message_type type, const struct msg_accuse *m);
 void msg_alive_encode(struct buf *out, const struct msg_alive *m);
 void msg_err_encode(struct buf *out, struct str text);
-void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *m); /* type byte and header; nodes follow */
-void msg_node_encode(struct buf *out, const struct msg_node *m);           /* no type byte */
-void msg_user_header_encode(struct buf *out, size_t bytes);                /* type byte and header; payload follows */
+void msg_push_pull_encode(struct buf *out,
+                          const struct msg_push_pull *m); /* type byte and header; nodes follow */
+void msg_node_encode(struct buf *out, const struct msg_node *m); /* no type byte */
+void msg_user_header_encode(struct buf *out,
+                            size_t bytes); /* type byte and header; payload follows */
 /* {Algo, Buf} around `packed`, type byte first. */
 void msg_compress_encode(struct buf *out, struct str packed);
 
@@ -96,9 +98,11 @@ enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, s
 enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used);
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used);
 enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used);
-enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed, size_t *used);
+enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed,
+                                    size_t *used);
 
 /* Addr and Port of a message as an address; a port of 0 is `port_default`. False: not 4 or 16 bytes. */
-MUST_CHECK bool msg_addr(struct str addr, uint16_t port, uint16_t port_default, struct gossip_addr *out);
+MUST_CHECK bool msg_addr(struct str addr, uint16_t port, uint16_t port_default,
+                         struct gossip_addr *out);
 
 #endif

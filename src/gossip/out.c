@@ -34,7 +34,9 @@ struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind)
     ASSERT(out != NULL);
     MEM_RESERVE(out->effects, out->capacity, out->count + 1);
     struct gossip_effect *e = &out->effects[out->count++];
-    *e = (struct gossip_effect){ .kind = kind, .key = STR_EMPTY, .name = STR_EMPTY, .bytes = STR_EMPTY };
+    *e = (struct gossip_effect){
+        .kind = kind, .key = STR_EMPTY, .name = STR_EMPTY, .bytes = STR_EMPTY
+    };
     return e;
 }
 

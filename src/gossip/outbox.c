@@ -10,7 +10,9 @@
 
 static void count_dropped(struct gossip *g, struct str key)
 {
-    counter_add(gossip_key_is_own(key) ? &g->stats->outbox_dropped : stats_by_key(g->stats->oversized_dropped, key), 1);
+    counter_add(gossip_key_is_own(key) ? &g->stats->outbox_dropped
+                                       : stats_by_key(g->stats->oversized_dropped, key),
+                1);
 }
 
 struct blob *blob_new(struct gossip *g, struct str key, struct str data)
@@ -93,12 +95,15 @@ void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int6
     ASSERT(o->streams > 0 && o->streams <= GOSSIP_OUTBOX_STREAMS);
     o->streams--;
     if (!gossip_key_is_own(b->key)) {
-        counter_add(stats_by_key(ok ? g->stats->oversized_sent : g->stats->oversized_failed, b->key), 1);
+        counter_add(
+            stats_by_key(ok ? g->stats->oversized_sent : g->stats->oversized_failed, b->key), 1);
         if (ok && g->stats->oversize_seconds)
-            histogram_observe(metric_vec_histogram(g->stats->oversize_seconds, &b->key), (double)ms / 1000.0);
+            histogram_observe(metric_vec_histogram(g->stats->oversize_seconds, &b->key),
+                              (double)ms / 1000.0);
     }
     drain(g, n);
-    if (g->user_streams + 1 >= GOSSIP_DIALS_MAX) /* others may have been held back by the common bound */
+    if (g->user_streams + 1 >=
+        GOSSIP_DIALS_MAX) /* others may have been held back by the common bound */
         for (size_t i = 0; i < g->nodes_count; i++)
             if (g->nodes[i]->extra && g->nodes[i]->extra->outbox.count > 0)
                 drain(g, g->nodes[i]);

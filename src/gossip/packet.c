@@ -33,7 +33,8 @@ size_t seal_overhead(const struct seal *s)
 
 #define CRYPT_BLOCK 16 /* version 0 pads to it, PKCS#7 */
 
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], struct str plain, struct str aad)
+void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
+                struct str plain, struct str aad)
 {
     ASSERT(k->count > 0);
     buf_byte(out, 1); /* the version: 0 is only read */
@@ -70,7 +71,8 @@ bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, stru
 
 /* ---- receiving ---------------------------------------------------------------------------------------------------- */
 
-enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram, struct str *plain)
+enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram,
+                        struct str *plain)
 {
     struct str rest = datagram, label = STR_EMPTY;
     if (rest.n > 0 && (uint8_t)rest.p[0] == MSG_LABEL) {
@@ -192,10 +194,12 @@ static void encrypt_unit(const struct seal *s, struct buf *out, struct str plain
     crypt_seal(out, s->keyring, nonce, plain, aad);
 }
 
-void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool crc)
+void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+                 struct str plain, bool crc)
 {
     ASSERT(plain.n > 0); /* P1 */
-    const struct str packed = compressed(scratch, plain), inner = packed.n < plain.n ? packed : plain;
+    const struct str packed = compressed(scratch, plain),
+                     inner = packed.n < plain.n ? packed : plain;
     struct buf *body = s->keyring ? &scratch->sealed : out;
     buf_reset(&scratch->sealed);
     put_label(s, out);
@@ -245,7 +249,8 @@ struct str packet_parts_join(const struct packet_parts *p, struct buf *out)
 
 /* ---- streams ------------------------------------------------------------------------------------------------------ */
 
-void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool opening)
+void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+                 struct str plain, bool opening)
 {
     ASSERT(plain.n > 0); /* P1 */
     if (opening)

@@ -31,9 +31,11 @@ enum unseal { UNSEAL_OK, UNSEAL_LABEL, UNSEAL_CRYPT, UNSEAL_BAD };
 /* ---- encryption ---- */
 
 #define CRYPT_OVERHEAD 29 /* version, nonce, tag */
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], struct str plain, struct str aad);
+void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
+                struct str plain, struct str aad);
 /* Tries every key; appends the plain text to out. */
-MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, struct str aad);
+MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit,
+                           struct str aad);
 
 /* ---- packets ---- */
 
@@ -43,11 +45,13 @@ struct packet_scratch { /* reused, so that packets allocate nothing once warm */
 void packet_scratch_deinit(struct packet_scratch *s);
 
 /* Label, encryption and CRC off. */
-enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram, struct str *plain);
+enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram,
+                        struct str *plain);
 
 struct packet_walk {
     struct packet_scratch *scratch;
-    void (*visit)(void *arg, uint8_t type, struct str body); /* each message that is no compound and not compressed */
+    void (*visit)(void *arg, uint8_t type,
+                  struct str body); /* each message that is no compound and not compressed */
     void *arg;
     size_t inflated_bytes; /* so far */
     bool bad;              /* something in it was not understood and left out */
@@ -55,7 +59,8 @@ struct packet_walk {
 void packet_walk(struct packet_walk *w, struct str plain);
 
 /* Puts message (or compound) `plain` on the wire: compressed if that is shorter, with CRC if asked for. */
-void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool crc);
+void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+                 struct str plain, bool crc);
 
 /* Gathers messages for one packet: none, one bare, or a compound. */
 struct packet_parts {
@@ -65,14 +70,16 @@ struct packet_parts {
 };
 void packet_parts_reset(struct packet_parts *p);
 void packet_parts_deinit(struct packet_parts *p);
-void packet_parts_add(struct packet_parts *p, int type, struct str body); /* type < 0: body has its own */
+void packet_parts_add(struct packet_parts *p, int type,
+                      struct str body); /* type < 0: body has its own */
 /* The packet's plain bytes, in `out` (which is reset). */
 struct str packet_parts_join(const struct packet_parts *p, struct buf *out);
 
 /* ---- streams ---- */
 
 /* Puts a stream's `plain` (type byte first) on the wire; `opening`: we made the connection, so the label goes first. */
-void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool opening);
+void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+                 struct str plain, bool opening);
 
 enum stream_result {
     STREAM_MORE,  /* not all there */
@@ -89,16 +96,17 @@ struct stream_reader {
     bool accepted;    /* the other side opened it: expect the label */
     bool label_done, crypt_done, outer_done, header_done;
     struct lzw_decoder *inflating; /* in the middle of it: what it makes is in plain */
-    bool unwrapped;   /* raw is now what was inside; nothing is appended any more */
-    size_t at;        /* in raw: read so far */
-    size_t body_at;   /* in the plain bytes: first byte not yet checked for completeness */
-    size_t nodes_at;  /* in the plain bytes: the first node map */
+    bool unwrapped;                /* raw is now what was inside; nothing is appended any more */
+    size_t at;                     /* in raw: read so far */
+    size_t body_at;  /* in the plain bytes: first byte not yet checked for completeness */
+    size_t nodes_at; /* in the plain bytes: the first node map */
     int64_t nodes_left, tail_bytes;
-    size_t retry_at;  /* raw.n that is worth another look */
-    struct str body;  /* when done: type byte and content */
-    struct str nodes, tail; /* of a push/pull: the node maps; of push/pull and user: the raw bytes at the end */
+    size_t retry_at; /* raw.n that is worth another look */
+    struct str body; /* when done: type byte and content */
+    struct str nodes,
+        tail; /* of a push/pull: the node maps; of push/pull and user: the raw bytes at the end */
     struct msg_push_pull header;
-    const char *why;  /* of OUTER and BAD: for the log and the err answer */
+    const char *why; /* of OUTER and BAD: for the log and the err answer */
     char why_text[64];
 };
 void stream_reader_deinit(struct stream_reader *r);

@@ -19,14 +19,14 @@
 
 #include <stdio.h>
 
-#define RESOLVE_RETRY_MS  2000
-#define FORGET_EVERY_MS   (5 * 60 * 1000)
-#define SETTLE_OKAY       3
-#define SETTLE_INTERVALS  10 /* of gossip, between two polls */
-#define JOINS_MAX         256
-#define FAILED_MAX        1024
-#define GHOSTS_MAX        64
-#define RECONNECTS_MAX    128 /* in one round */
+#define RESOLVE_RETRY_MS 2000
+#define FORGET_EVERY_MS  (5 * 60 * 1000)
+#define SETTLE_OKAY      3
+#define SETTLE_INTERVALS 10 /* of gossip, between two polls */
+#define JOINS_MAX        256
+#define FAILED_MAX       1024
+#define GHOSTS_MAX       64
+#define RECONNECTS_MAX   128 /* in one round */
 
 enum phase { PEER_NEW, PEER_RESOLVING, PEER_JOINING, PEER_RUNNING, PEER_STOPPED };
 enum join_kind { JOIN_FIRST, JOIN_RECONNECT, JOIN_REFRESH };
@@ -131,7 +131,8 @@ static struct peer_effect *add(struct peer *p, enum peer_effect_kind kind)
     return e;
 }
 
-static void PRINTF_LIKE(4, 5) say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...)
+static void PRINTF_LIKE(4, 5)
+    say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...)
 {
     struct peer_effect *e = add(p, kind);
     va_list ap;
@@ -157,9 +158,11 @@ static bool target_init(struct target *t, struct str text, struct err *err)
     uint64_t n;
     t->text = text;
     if (!host_port_split(text, &t->host, &port, &why))
-        return err_set(err, ERR_INVALID, "split host/port for peer %.*s: address %.*s: %s", STR_ARG(text), STR_ARG(text), why);
+        return err_set(err, ERR_INVALID, "split host/port for peer %.*s: address %.*s: %s",
+                       STR_ARG(text), STR_ARG(text), why);
     if (!num_parse_u64(port, 10, &n) || n == 0 || n > 65535)
-        return err_set(err, ERR_INVALID, "peer %.*s: invalid port \"%.*s\"", STR_ARG(text), STR_ARG(port));
+        return err_set(err, ERR_INVALID, "peer %.*s: invalid port \"%.*s\"", STR_ARG(text),
+                       STR_ARG(port));
     t->port = (uint16_t)n;
     return true;
 }
@@ -180,7 +183,8 @@ struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats
             return NULL;
         }
     }
-    p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = p->settle_next = p->settle_end = MONO_NEVER;
+    p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = p->settle_next =
+        p->settle_end = MONO_NEVER;
     return p;
 }
 
@@ -303,7 +307,8 @@ static void member_joined(struct peer *p, struct str name, struct gossip_addr ad
         memcpy(m + 1, name.p, name.n);
         m->name = str_of((const char *)(m + 1), name.n);
         MEM_RESERVE(p->members, p->members_capacity, p->members_count + 1);
-        memmove(p->members + at + 1, p->members + at, (p->members_count - at) * sizeof(struct member *));
+        memmove(p->members + at + 1, p->members + at,
+                (p->members_count - at) * sizeof(struct member *));
         p->members[at] = m;
         p->members_count++;
     }
@@ -323,13 +328,15 @@ static void member_left(struct peer *p, struct str name, bool dead)
         return;
     struct gossip_addr addr = p->members[at]->addr;
     if (dead && p->config.linger_ms > 0 && p->ghosts_count < GHOSTS_MAX)
-        p->ghosts[p->ghosts_count++] = (struct ghost){ p->members[at], mono_add(p->now, p->config.linger_ms) };
+        p->ghosts[p->ghosts_count++] =
+            (struct ghost){ p->members[at], mono_add(p->now, p->config.linger_ms) };
     else
         mem_free(p->members[at]);
-    memmove(p->members + at, p->members + at + 1, (p->members_count - at - 1) * sizeof(struct member *));
+    memmove(p->members + at, p->members + at + 1,
+            (p->members_count - at - 1) * sizeof(struct member *));
     p->members_count--;
-    say(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO, dead ? "%.*s is missing: it does not answer any more" : "%.*s has left",
-        STR_ARG(name));
+    say(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
+        dead ? "%.*s is missing: it does not answer any more" : "%.*s has left", STR_ARG(name));
     failed_add(p, addr);
     changed(p);
 }
@@ -344,7 +351,8 @@ static bool joining(const struct peer *p, struct gossip_addr addr)
     return false;
 }
 
-static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effect, enum join_kind kind, struct gossip_addr addr)
+static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effect,
+                                      enum join_kind kind, struct gossip_addr addr)
 {
     if (p->joins_count == JOINS_MAX)
         return NULL; /* L3 */
@@ -412,7 +420,8 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
     if (i == p->joins_count)
         return;
     struct join j = p->joins[i];
-    ASSERT(p->phase == PEER_STOPPED || p->phase == (j.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
+    ASSERT(p->phase == PEER_STOPPED ||
+           p->phase == (j.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
     p->joins[i] = p->joins[--p->joins_count];
     char text[GOSSIP_ADDR_TEXT_MAX] = "";
     if (j.addr.ip_bytes != 0)
@@ -430,11 +439,13 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
         break;
     case JOIN_RECONNECT:
         counter_add(ok ? &p->stats->reconnections : &p->stats->reconnections_failed, 1);
-        say(p, PEER_LOG, LOG_DEBUG, "reconnect %s to %s %.*s", ok ? "success" : "failure", text, STR_ARG(why));
+        say(p, PEER_LOG, LOG_DEBUG, "reconnect %s to %s %.*s", ok ? "success" : "failure", text,
+            STR_ARG(why));
         break;
     case JOIN_REFRESH:
         counter_add(ok ? &p->stats->refresh_join : &p->stats->refresh_join_failed, 1);
-        say(p, PEER_LOG, ok ? LOG_DEBUG : LOG_WARN, "refresh %s for %s %.*s", ok ? "success" : "failure", text, STR_ARG(why));
+        say(p, PEER_LOG, ok ? LOG_DEBUG : LOG_WARN, "refresh %s for %s %.*s",
+            ok ? "success" : "failure", text, STR_ARG(why));
         break;
     }
 }
@@ -480,7 +491,8 @@ static void resolve_timeout(struct peer *p)
             continue;
         if (t->empty) {
             p->phase = PEER_STOPPED;
-            say(p, PEER_FATAL, LOG_ERROR, "unable to initialize gossip mesh: no address for peer %.*s", STR_ARG(t->text));
+            say(p, PEER_FATAL, LOG_ERROR,
+                "unable to initialize gossip mesh: no address for peer %.*s", STR_ARG(t->text));
             return;
         }
         t->as_text = t->answered = true;
@@ -565,7 +577,8 @@ static void forget(struct peer *p)
     for (size_t i = p->failed_count; i-- > 0;)
         if (p->now.ms - p->failed[i].since.ms >= p->config.reconnect_timeout_ms) {
             char text[GOSSIP_ADDR_TEXT_MAX];
-            say(p, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s", STR_ARG(gossip_addr_text(p->failed[i].addr, text)));
+            say(p, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s",
+                STR_ARG(gossip_addr_text(p->failed[i].addr, text)));
             failed_remove_at(p, i);
         }
 }
@@ -574,7 +587,8 @@ static void be_ready(struct peer *p, const char *how)
 {
     ASSERT(!p->ready); /* it is told once */
     p->ready = true;
-    say(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how, (double)(p->now.ms - p->settle_start.ms) / 1000.0);
+    say(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how,
+        (double)(p->now.ms - p->settle_start.ms) / 1000.0);
     add(p, PEER_READY);
 }
 
@@ -680,7 +694,8 @@ mono_ms peer_deadline(const struct peer *p)
     for (size_t i = 0; i < p->ghosts_count; i++)
         next = mono_min(next, p->ghosts[i].until);
     if (p->phase == PEER_RESOLVING)
-        next = mono_min(next, mono_min(p->retry_at, mono_add(p->started_at, p->config.resolve_timeout_ms)));
+        next = mono_min(
+            next, mono_min(p->retry_at, mono_add(p->started_at, p->config.resolve_timeout_ms)));
     if (p->phase == PEER_JOINING)
         next = mono_min(next, p->settle_next);
     if (p->phase != PEER_RUNNING)

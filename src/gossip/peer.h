@@ -21,9 +21,11 @@ struct peer_config {
     struct gossip_addr advertise; /* own address */
     const struct str *peers;      /* --cluster.peer, "host:port" each */
     size_t peers_count;
-    int64_t resolve_timeout_ms, gossip_interval_ms, settle_timeout_ms, reconnect_interval_ms, reconnect_timeout_ms;
+    int64_t resolve_timeout_ms, gossip_interval_ms, settle_timeout_ms, reconnect_interval_ms,
+        reconnect_timeout_ms;
     int64_t refresh_interval_ms; /* 15 s upstream, fixed */
-    int64_t linger_ms; /* how long one that failed keeps its place in `turns`; 0, the default: not at all */
+    int64_t
+        linger_ms; /* how long one that failed keeps its place in `turns`; 0, the default: not at all */
 };
 struct peer_config peer_config_default(void);
 
@@ -36,15 +38,15 @@ extern const struct metric_desc peer_metrics[];
 extern const size_t peer_metrics_count;
 
 enum peer_event_kind {
-    PEER_START,        /* once, first: begins to resolve */
-    PEER_TIMER,        /* peer_deadline() has come */
-    PEER_RESOLVED,     /* answer to PEER_RESOLVE `tag`: ok and addrs (their ports are not looked at), or bytes = why not */
-    PEER_JOIN_RESULT,  /* answer to PEER_JOIN `tag`: ok, bytes = why not */
+    PEER_START, /* once, first: begins to resolve */
+    PEER_TIMER, /* peer_deadline() has come */
+    PEER_RESOLVED, /* answer to PEER_RESOLVE `tag`: ok and addrs (their ports are not looked at), or bytes = why not */
+    PEER_JOIN_RESULT, /* answer to PEER_JOIN `tag`: ok, bytes = why not */
     PEER_MEMBER_JOINED,
     PEER_MEMBER_LEFT,
     PEER_MEMBER_ENDED, /* one that left dead does not run: its turn is free */
     PEER_MEMBER_UPDATED,
-    PEER_STOP,         /* no more reconnects, refreshes, settling: we are leaving */
+    PEER_STOP, /* no more reconnects, refreshes, settling: we are leaving */
 };
 struct peer_event {
     enum peer_event_kind kind;
@@ -61,10 +63,10 @@ enum peer_effect_kind {
     PEER_RESOLVE,   /* look `host` up (A and AAAA) and answer with PEER_RESOLVED `tag` */
     PEER_JOIN,      /* push/pull with addr; answer with PEER_JOIN_RESULT `tag` */
     PEER_JOIN_NAME, /* as PEER_JOIN, but `host` could not be looked up: try again now, join every address, answer once */
-    PEER_STARTED,   /* a first join has brought another member's state, or all have been tried: the node may serve */
-    PEER_READY,     /* settled */
-    PEER_CHANGED,   /* the view is new: members or position */
-    PEER_FATAL,     /* bytes: start-up fails */
+    PEER_STARTED, /* a first join has brought another member's state, or all have been tried: the node may serve */
+    PEER_READY,   /* settled */
+    PEER_CHANGED, /* the view is new: members or position */
+    PEER_FATAL,   /* bytes: start-up fails */
     PEER_LOG,
 };
 struct peer_effect {
@@ -89,7 +91,8 @@ int64_t peer_linger_ms(int64_t peer_timeout_ms, int64_t probe_interval_ms);
 
 struct peer;
 /* ERR_INVALID: a peer without a port. */
-MUST_CHECK struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats, struct err *err);
+MUST_CHECK struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats,
+                                 struct err *err);
 void peer_free(struct peer *p);
 void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct peer_out *out);
 mono_ms peer_deadline(const struct peer *p);
@@ -102,7 +105,7 @@ struct peer_member {
 struct peer_view {
     struct str name; /* own */
     bool ready;
-    size_t position; /* of the own name among members in name order, from 0 */
+    size_t position;                   /* of the own name among members in name order, from 0 */
     const struct peer_member *members; /* self included, by name */
     size_t members_count;
     /* Names of the members, and of those that failed less than linger_ms ago, in order; turn: the own one's index. One that

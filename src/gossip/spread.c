@@ -22,7 +22,8 @@
 
 /* ---- receiving ---------------------------------------------------------------------------------------------------------- */
 
-static void deliver(struct gossip *g, struct gossip_addr from, struct str key, struct str data, bool full)
+static void deliver(struct gossip *g, struct gossip_addr from, struct str key, struct str data,
+                    bool full)
 {
     struct gossip_effect *e = effect_add(g, GOSSIP_DELIVER);
     e->addr = from;
@@ -118,7 +119,8 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
 
 bool spread_stranger(struct gossip *g)
 {
-    return ration_take(&g->stranger_replies, g->now, 1000 / GOSSIP_STRANGERS_PER_S, GOSSIP_STRANGERS_PER_S);
+    return ration_take(&g->stranger_replies, g->now, 1000 / GOSSIP_STRANGERS_PER_S,
+                       GOSSIP_STRANGERS_PER_S);
 }
 
 /* ---- sending -------------------------------------------------------------------------------------------------------------- */
@@ -157,7 +159,8 @@ uint32_t transmit_limit(unsigned mult, size_t nodes)
 
 static uint32_t user_limit(const struct gossip *g)
 {
-    unsigned mult = g->config.peers_configured / 2 > 3 ? (unsigned)(g->config.peers_configured / 2) : 3;
+    unsigned mult =
+        g->config.peers_configured / 2 > 3 ? (unsigned)(g->config.peers_configured / 2) : 3;
     return transmit_limit(mult, g->members_count);
 }
 
@@ -166,7 +169,8 @@ static void gather(struct gossip *g, size_t room)
 {
     struct queue_item *items[GOSSIP_PARTS_MAX];
 
-    size_t count = queue_select(&g->membership, &room, PART_OVERHEAD, items, GOSSIP_PARTS_MAX - g->parts.count);
+    size_t count = queue_select(&g->membership, &room, PART_OVERHEAD, items,
+                                GOSSIP_PARTS_MAX - g->parts.count);
     uint32_t limit = transmit_limit(RETRANSMIT_MULT, g->nodes_count);
     for (size_t i = 0; i < count; i++) {
         packet_parts_add(&g->parts, -1, items[i]->bytes);
@@ -263,7 +267,8 @@ static void send_to_all(struct gossip *g, struct node *const *targets, size_t co
 }
 
 /* Sends the items that are not bulk, as single user messages, in as few packets as they fit into. */
-static void flush_packets(struct gossip *g, const struct fresh_list *l, struct node *const *targets, size_t count)
+static void flush_packets(struct gossip *g, const struct fresh_list *l, struct node *const *targets,
+                          size_t count)
 {
     size_t used = 0, room = budget(g);
     packet_parts_reset(&g->parts);
@@ -513,7 +518,8 @@ void spread_arm(struct gossip *g)
     if (g->membership.count + g->user.count == 0 || timer_is_armed(&g->gossip_timer.entry))
         return;
     ASSERT(since >= 0); /* G1 */
-    timer_arm(&g->timers, &g->gossip_timer.entry, mono_add(g->gossip_beat, interval * (since / interval + 1)));
+    timer_arm(&g->timers, &g->gossip_timer.entry,
+              mono_add(g->gossip_beat, interval * (since / interval + 1)));
 }
 
 static void prune_tick(struct gossip *g, struct gtimer *t)

@@ -91,7 +91,8 @@ static bool may_be_lied_to(const struct gossip *g)
 bool strangers_admit(struct gossip *g, const struct msg_alive *m)
 {
     ASSERT_SLOW(!node_find(g, m->node)); /* W2 */
-    if (!may_be_lied_to(g) || ration_take(&g->strangers.words, g->now, AT_WORD_EVERY_MS, g->config.at_word))
+    if (!may_be_lied_to(g) ||
+        ration_take(&g->strangers.words, g->now, AT_WORD_EVERY_MS, g->config.at_word))
         return true;
     wait_for_answer(g, m);
     return false;

@@ -13,9 +13,9 @@
 
 #include <stdio.h>
 
-#define CRYPT_HEADER    5
+#define CRYPT_HEADER        5
 #define INFLATE_SLICE_BYTES (512u << 10) /* two ms */
-#define SMALL_BYTES_MAX 4096
+#define SMALL_BYTES_MAX     4096
 
 void stream_reader_deinit(struct stream_reader *r)
 {
@@ -75,7 +75,8 @@ static enum stream_result read_crypt(struct stream_reader *r, const struct seal 
         return STREAM_MORE;
     if (rest.p[0] != MSG_ENCRYPT) {
         if (s->keyring)
-            return bad(r, STREAM_OUTER, "Encryption is configured but remote state is not encrypted");
+            return bad(r, STREAM_OUTER,
+                       "Encryption is configured but remote state is not encrypted");
         r->crypt_done = true;
         return STREAM_DONE;
     }
@@ -124,13 +125,15 @@ static enum stream_result read_outer(struct stream_reader *r)
         break;
     }
     if (algo != 0) {
-        snprintf(r->why_text, sizeof r->why_text, "Cannot decompress unknown algorithm %llu", (unsigned long long)algo);
+        snprintf(r->why_text, sizeof r->why_text, "Cannot decompress unknown algorithm %llu",
+                 (unsigned long long)algo);
         return bad(r, STREAM_OUTER, r->why_text);
     }
     struct err err;
     if (!r->inflating)
         r->inflating = lzw_decoder_new(GOSSIP_STREAM_BYTES_MAX);
-    enum lzw_result inflated = lzw_decoder_step(r->inflating, packed, INFLATE_SLICE_BYTES, &r->plain, &err);
+    enum lzw_result inflated =
+        lzw_decoder_step(r->inflating, packed, INFLATE_SLICE_BYTES, &r->plain, &err);
     if (inflated == LZW_MORE)
         return STREAM_BUSY;
     lzw_decoder_free(r->inflating);
@@ -154,7 +157,7 @@ static enum stream_result finish(struct stream_reader *r, struct str body, size_
 /* How many raw bytes follow the maps. */
 static enum stream_result read_tail(struct stream_reader *r, struct str body)
 {
-    ASSERT(r->body_at <= body.n); /* S1 */
+    ASSERT(r->body_at <= body.n);                                                    /* S1 */
     ASSERT(r->tail_bytes >= 0 && r->tail_bytes <= (int64_t)GOSSIP_STREAM_BYTES_MAX); /* S2 */
     if (body.n - r->body_at < (size_t)r->tail_bytes) {
         r->retry_at = r->at + r->body_at + (size_t)r->tail_bytes;
@@ -177,7 +180,8 @@ static enum stream_result read_push_pull(struct stream_reader *r, struct str bod
         enum msg_result result = msg_push_pull_decode(str_from(body, 1), &r->header, &used);
         if (result != MSG_OK)
             return of_map(r, result);
-        if (r->header.nodes < 0 || r->header.nodes > GOSSIP_STATE_NODES_MAX || r->header.user_state_bytes < 0 ||
+        if (r->header.nodes < 0 || r->header.nodes > GOSSIP_STATE_NODES_MAX ||
+            r->header.user_state_bytes < 0 ||
             r->header.user_state_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
             return bad(r, STREAM_BAD, "push/pull of a size that cannot be");
         r->header_done = true;

@@ -11,7 +11,8 @@ enum { KIND_STREAM = 0, KIND_PACKET = 1 };
 #define VERSION      "v0.1.0"
 #define LENGTH_BYTES 4
 
-enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used, const char **why)
+enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used,
+                                     const char **why)
 {
     if (bytes.n < LENGTH_BYTES)
         return TLS_FRAME_MORE;

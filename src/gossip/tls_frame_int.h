@@ -26,9 +26,11 @@ struct tls_frame {
     struct str from, msg;
 };
 /* The frame at the front of `bytes`; *used is its length. */
-enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used, const char **why);
+enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used,
+                                     const char **why);
 
 void tls_frame_write_stream(struct buf *out);
-void tls_frame_write_packet(struct buf *out, struct str from, struct str msg); /* msg is not empty */
+void tls_frame_write_packet(struct buf *out, struct str from,
+                            struct str msg); /* msg is not empty */
 
 #endif

@@ -19,7 +19,8 @@ struct transport_options {
     int64_t timeout_ms;
     struct gossip_io_stats *stats;
     /* GOSSIP_PACKET and _PACKET_FAILED, without a stream; GOSSIP_STREAM_* */
-    void (*event)(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes);
+    void (*event)(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr,
+                  struct str bytes);
     void *arg;
 };
 

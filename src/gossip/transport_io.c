@@ -76,7 +76,9 @@ static bool with_tls(const struct transport *t)
 static void conn_opened(void *arg);
 static void conn_data(void *arg, struct str bytes);
 static void conn_closed(void *arg, const struct err *why);
-static const struct tcp_events conn_events = { .opened = conn_opened, .data = conn_data, .closed = conn_closed };
+static const struct tcp_events conn_events = { .opened = conn_opened,
+                                               .data = conn_data,
+                                               .closed = conn_closed };
 
 static struct conn *conn_new(struct transport *t, enum conn_kind kind, struct gossip_addr addr)
 {
@@ -145,7 +147,7 @@ static void conn_opened(void *arg)
 {
     struct conn *c = arg;
     if (!c->ours || c->kind == CONN_DRAINING)
-        return; /* one that was accepted is open already */
+        return;                           /* one that was accepted is open already */
     tcp_set_deadline(c->tcp, MONO_NEVER); /* from here on the core's timers rule */
     if (c->kind != CONN_STREAM)
         return;
@@ -179,8 +181,10 @@ static void conn_frames(struct conn *c, struct str bytes)
         struct tls_frame f;
         const char *why;
         struct gossip_addr from;
-        enum tls_frame_result result = tls_frame_read(str_from(buf_view(&c->in), at), &f, &used, &why);
-        switch (result == TLS_FRAME_PACKET && !gossip_addr_parse(f.from, &from) ? TLS_FRAME_BAD : result) {
+        enum tls_frame_result result =
+            tls_frame_read(str_from(buf_view(&c->in), at), &f, &used, &why);
+        switch (result == TLS_FRAME_PACKET && !gossip_addr_parse(f.from, &from) ? TLS_FRAME_BAD
+                                                                                : result) {
         case TLS_FRAME_MORE:
             buf_erase_front(&c->in, at);
             return;
@@ -200,7 +204,8 @@ static void conn_frames(struct conn *c, struct str bytes)
             /* The core may have refused it: then c is gone. */
             uint64_t stream = t->next_stream - 2;
             if (rest.n > 0 && map64_get(&t->streams, stream))
-                t->options.event(t->options.arg, GOSSIP_STREAM_BYTES, stream, (struct gossip_addr){ 0 }, rest);
+                t->options.event(t->options.arg, GOSSIP_STREAM_BYTES, stream,
+                                 (struct gossip_addr){ 0 }, rest);
             buf_deinit(&in);
             return;
         }
@@ -241,8 +246,10 @@ static void conn_closed(void *arg, const struct err *why)
         conn_free(c);
         if (reason.code == ERR_NONE)
             t->options.event(t->options.arg, GOSSIP_STREAM_EOF, stream, addr, STR_EMPTY);
-        t->options.event(t->options.arg, reason.code == ERR_UNAVAILABLE ? GOSSIP_STREAM_REFUSED : GOSSIP_STREAM_CLOSED, stream, addr,
-                         reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
+        t->options.event(t->options.arg,
+                         reason.code == ERR_UNAVAILABLE ? GOSSIP_STREAM_REFUSED
+                                                        : GOSSIP_STREAM_CLOSED,
+                         stream, addr, reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
         return;
     }
     if (c->kind == CONN_POOL && reason.code != ERR_NONE)
@@ -322,7 +329,9 @@ struct transport *transport_open(const struct transport_options *options, struct
         ok = bind_both(t, &at, err);
     } else {
         struct err v4;
-        at.ip = (struct ip){ .n = 16 }; /* [::], which takes IPv4 as well; a machine without IPv6 has only the other */
+        at.ip = (struct ip){
+            .n = 16
+        }; /* [::], which takes IPv4 as well; a machine without IPv6 has only the other */
         ok = bind_both(t, &at, err);
         at.ip.n = 4;
         if (!ok)

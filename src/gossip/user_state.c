@@ -87,7 +87,8 @@ void full_state_answer(struct buf *out, struct str own, struct str theirs, uint6
     size_t begin = out->n;
     while (gossip_full_state_next(&rest, &key, &data, &bad)) {
         uint64_t a, b;
-        bool same = part_of(theirs, key, &other) && records_hash(data, seed, &a) && records_hash(other, seed, &b) && a == b;
+        bool same = part_of(theirs, key, &other) && records_hash(data, seed, &a) &&
+                    records_hash(other, seed, &b) && a == b;
         gossip_full_state_add(out, key, same ? STR_EMPTY : data);
     }
     if (!bad)

@@ -16,14 +16,14 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#define BLOCK_BYTES ((size_t)128 << 10)
-#define EVENT_MAX   ((size_t)64 << 10)
-#define LATE_MS     30000
-#define LOOKED_MAX  20000 /* events at once: some milliseconds */
-#define TOLD_MAX    ((size_t)256 << 10)
-#define HEARD_MAX   4096 /* as many as one answer has */
-#define ITEM_BYTES  9    /* of a list: a fingerprint, and whether it is resolved */
-#define CREDIT_MAX  BLOCK_BYTES
+#define BLOCK_BYTES  ((size_t)128 << 10)
+#define EVENT_MAX    ((size_t)64 << 10)
+#define LATE_MS      30000
+#define LOOKED_MAX   20000 /* events at once: some milliseconds */
+#define TOLD_MAX     ((size_t)256 << 10)
+#define HEARD_MAX    4096 /* as many as one answer has */
+#define ITEM_BYTES   9    /* of a list: a fingerprint, and whether it is resolved */
+#define CREDIT_MAX   BLOCK_BYTES
 #define VERSIONS_MAX 5 /* of an alert's annotations, the first included */
 
 /* What is known of an alert that is not resolved. Never all zero. */
@@ -49,8 +49,8 @@ struct history {
     size_t count, capacity, blocks_max;
     struct buf news, scratch;
     wall_ms newest;
-    size_t credit;       /* bytes (B4) */
-    struct map64 firing; /* union life, by fingerprint */
+    size_t credit;             /* bytes (B4) */
+    struct map64 firing;       /* union life, by fingerprint */
     uint64_t heard[HEARD_MAX]; /* hashes of what other replicas said last, a ring */
     size_t heard_next;
 };
@@ -218,7 +218,8 @@ void history_add(struct history *h, const struct history_event *e)
 {
     buf_reset(&h->scratch);
     encode(&h->scratch, e);
-    if (h->scratch.n + 4 > BLOCK_BYTES || !may_afford(h, e->kind, h->scratch.n + 4)) /* too long: labels that are mostly names */
+    if (h->scratch.n + 4 > BLOCK_BYTES ||
+        !may_afford(h, e->kind, h->scratch.n + 4)) /* too long: labels that are mostly names */
         return;
     append(h, e->at, buf_view(&h->scratch));
     uvarint_write(&h->news, h->scratch.n);
@@ -255,7 +256,8 @@ bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash)
 {
     union life life = { .word = map64_get(&h->firing, fp) };
     ASSERT(life.versions <= VERSIONS_MAX);
-    if (!life.last || life.versions == VERSIONS_MAX || (life.versions && life.annotations == (uint32_t)hash))
+    if (!life.last || life.versions == VERSIONS_MAX ||
+        (life.versions && life.annotations == (uint32_t)hash))
         return false;
     life.versions++;
     life.annotations = (uint32_t)hash;
@@ -280,9 +282,10 @@ static bool decode(struct str s, struct arena *a, struct history_event *e)
 {
     uint64_t kind, ms, labels;
     *e = (struct history_event){ 0 };
-    if (!uvarint_take(&s, &kind) || kind >= HISTORY_KINDS || !varint_take(&s, &e->at) || !uvarint_take(&s, &e->count) ||
-        !uvarint_take(&s, &ms) || !uvarint_take_str(&s, &e->group) || !uvarint_take_str(&s, &e->receiver) || !uvarint_take_str(&s, &e->text) ||
-        !uvarint_take(&s, &labels) || labels > s.n)
+    if (!uvarint_take(&s, &kind) || kind >= HISTORY_KINDS || !varint_take(&s, &e->at) ||
+        !uvarint_take(&s, &e->count) || !uvarint_take(&s, &ms) ||
+        !uvarint_take_str(&s, &e->group) || !uvarint_take_str(&s, &e->receiver) ||
+        !uvarint_take_str(&s, &e->text) || !uvarint_take(&s, &labels) || labels > s.n)
         return false;
     struct label *v = arena_alloc_array(a, (size_t)labels, sizeof *v);
     for (uint64_t i = 0; i < labels; i++)
@@ -293,7 +296,8 @@ static bool decode(struct str s, struct arena *a, struct history_event *e)
     e->labels = (struct labels){ v, (size_t)labels };
     if (s.n && !uvarint_take_str(&s, &e->node))
         return false;
-    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->cut) && uvarint_take_str(&s, &e->list)))
+    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->cut) &&
+                 uvarint_take_str(&s, &e->list)))
         return false;
     return s.n == 0 && e->cut <= e->count;
 }
@@ -365,7 +369,8 @@ size_t history_restore(struct history *h, struct str bytes)
         if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
             fingerprint fp = labels_fingerprint(e.labels);
             set_last(h, fp, e.kind);
-            history_note_annotations(h, fp, 0); /* they are not known: whichever come next are a change */
+            history_note_annotations(h, fp,
+                                     0); /* they are not known: whichever come next are a change */
         }
         good = all - bytes.n;
         arena_reset(&a);
@@ -405,7 +410,8 @@ void history_hear(struct history *h, wall_ms now, struct str bytes)
     arena_init(&a, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
         e.at = e.at < now ? e.at : now;
-        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_OVER && e.node.n && e.at > 0 && is_news(h, one)) {
+        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_OVER && e.node.n && e.at > 0 &&
+            is_news(h, one)) {
             bool disorder = e.at < last || e.at < h->newest - LATE_MS;
             late = disorder && e.at < late ? e.at : late;
             last = e.at;
@@ -427,7 +433,8 @@ void history_known(struct history *h, const struct str *names, size_t n, wall_ms
     bool more = true;
     arena_init(&a, ARENA_NO_LIMIT);
     memset(since, 0, n * sizeof *since);
-    for (; open && looked < LOOKED_MAX && (more = history_view_next(v, &a, &e)); looked++, arena_reset(&a))
+    for (; open && looked < LOOKED_MAX && (more = history_view_next(v, &a, &e));
+         looked++, arena_reset(&a))
         for (size_t i = 0; i < n && e.node.n; i++)
             if (!since[i] && str_eq(names[i], e.node)) {
                 since[i] = e.at;
@@ -445,7 +452,9 @@ void history_tell(struct history *h, struct str self, wall_ms since, struct buf 
     struct history_event e;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < LOOKED_MAX && out->n < TOLD_MAX && history_view_next(v, &a, &e) && e.at + LATE_MS >= since; i++) {
+    for (size_t i = 0; i < LOOKED_MAX && out->n < TOLD_MAX && history_view_next(v, &a, &e) &&
+                       e.at + LATE_MS >= since;
+         i++) {
         if (e.at > since && str_eq(e.node, self))
             history_write(out, &e);
         arena_reset(&a);

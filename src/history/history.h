@@ -21,9 +21,9 @@
 #define HISTORY_BYTES_MAX ((size_t)16 << 20)
 
 enum history_kind {
-    HISTORY_FIRING,   /* labels; seconds: how long before this event it began, as its sender says */
+    HISTORY_FIRING, /* labels; seconds: how long before this event it began, as its sender says */
     HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, or was resolved at another replica */
-    HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds; text: a template error */
+    HISTORY_SENT, /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds; text: a template error */
     HISTORY_REFUSED,  /* the same; text: the error of an attempt that did not go well */
     HISTORY_SILENCED, /* group (the silence's id), text: "by ann: being replaced", labels empty */
     HISTORY_SILENCE_OVER,
@@ -31,7 +31,7 @@ enum history_kind {
     HISTORY_LEFT,
     HISTORY_MUTED, /* labels; text: by what; seconds: for how long at most. When a flush first leaves the alert out */
     HISTORY_CHANGED, /* labels; text: its annotations now */
-    HISTORY_DUE,     /* group, receiver ("pager"), count of alerts. When the flush of a group begins that has gained some */
+    HISTORY_DUE, /* group, receiver ("pager"), count of alerts. When the flush of a group begins that has gained some */
     HISTORY_KINDS,
 };
 struct history_event {
@@ -42,8 +42,9 @@ struct history_event {
     struct str node; /* the replica whose doing it was; empty: this one */
     uint64_t count;
     double seconds;
-    uint64_t resolved, cut; /* of `count`: how many were sent as resolved; how many at the end max_alerts left out */
-    struct str list;        /* the first of them, by history_list_add() */
+    uint64_t resolved,
+        cut; /* of `count`: how many were sent as resolved; how many at the end max_alerts left out */
+    struct str list; /* the first of them, by history_list_add() */
 };
 
 /* What a notification said of an alert. */

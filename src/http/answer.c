@@ -39,12 +39,14 @@ static struct str take_line(struct str *rest)
 
 static bool broken(struct err *err, const char *what, struct str line)
 {
-    return err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %s", what, go_quoted(str_sub(line, 0, 128)).text);
+    return err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %s", what,
+                   go_quoted(str_sub(line, 0, 128)).text);
 }
 
 static bool too_long(struct err *err)
 {
-    return err_set(err, ERR_LIMIT, "net/http: server response headers exceeded %u bytes; aborted", HTTP_HEAD_BYTES_MAX);
+    return err_set(err, ERR_LIMIT, "net/http: server response headers exceeded %u bytes; aborted",
+                   HTTP_HEAD_BYTES_MAX);
 }
 
 /* Heads of 1xx and trailers are not kept, and yet must have an end. */
@@ -72,7 +74,8 @@ static bool read_status(struct http_answer *a, struct str line, struct err *err)
 {
     int64_t status;
     struct str digits = str_sub(http_answer_status_text(line), 0, 3);
-    if (!str_starts(line, STR("HTTP/")) || line.n < 12 || line.p[8] != ' ' || !num_parse_i64(digits, 10, &status) || status < 100)
+    if (!str_starts(line, STR("HTTP/")) || line.n < 12 || line.p[8] != ' ' ||
+        !num_parse_i64(digits, 10, &status) || status < 100)
         return broken(err, "malformed HTTP response", line);
     a->status = (int)status;
     a->keep_alive = !is_http_1_0(a);
@@ -105,7 +108,8 @@ struct str http_answer_header(const struct http_answer *a, struct str name)
 /* Where the body ends. */
 static bool choose_framing(struct http_answer *a, struct err *err)
 {
-    struct str connection = http_answer_header(a, STR("Connection")), length = http_answer_header(a, STR("Content-Length"));
+    struct str connection = http_answer_header(a, STR("Connection")),
+               length = http_answer_header(a, STR("Content-Length"));
     struct str coding = http_answer_header(a, STR("Transfer-Encoding"));
     if (str_eq_nocase(connection, STR("close")))
         a->keep_alive = false;
@@ -114,7 +118,8 @@ static bool choose_framing(struct http_answer *a, struct err *err)
     a->part = ANSWER_OVER;
     if (a->status == 204 || a->status == 304)
         return true;
-    if (coding.p && !is_http_1_0(a)) { /* which has no chunks: a proxy has passed the header on, and not them */
+    if (coding.p &&
+        !is_http_1_0(a)) { /* which has no chunks: a proxy has passed the header on, and not them */
         if (!str_eq_nocase(coding, STR("chunked")))
             return broken(err, "unsupported transfer encoding:", coding);
         a->part = ANSWER_CHUNK_SIZE;
@@ -155,7 +160,8 @@ static bool gather(struct buf *to, struct str *bytes, bool to_empty_line)
         buf_str(to, str_sub(*bytes, 0, n));
         *bytes = str_from(*bytes, n);
         struct str text = buf_view(to);
-        if (end != STR_NPOS && (!to_empty_line || str_ends(text, STR("\n\r\n")) || str_ends(text, STR("\n\n"))))
+        if (end != STR_NPOS &&
+            (!to_empty_line || str_ends(text, STR("\n\r\n")) || str_ends(text, STR("\n\n"))))
             return true;
         if (text.n > HTTP_HEAD_BYTES_MAX)
             return false;
@@ -221,7 +227,8 @@ static bool take_lines(struct http_answer *a, struct str *bytes, struct err *err
     return ok;
 }
 
-enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece, struct err *err)
+enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece,
+                                        struct err *err)
 {
     while (a->part != ANSWER_OVER) {
         if (bytes->n == 0)

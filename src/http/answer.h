@@ -29,14 +29,23 @@ struct http_answer {
     bool keep_alive; /* the connection can be used again when the answer is done */
     /* inside */
     struct buf head, line; /* line: of the framing between chunks */
-    enum http_answer_part { ANSWER_HEAD, ANSWER_LENGTH, ANSWER_TO_END, ANSWER_CHUNK_SIZE, ANSWER_CHUNK, ANSWER_CHUNK_END,
-                            ANSWER_TRAILER, ANSWER_OVER } part;
+    enum http_answer_part {
+        ANSWER_HEAD,
+        ANSWER_LENGTH,
+        ANSWER_TO_END,
+        ANSWER_CHUNK_SIZE,
+        ANSWER_CHUNK,
+        ANSWER_CHUNK_END,
+        ANSWER_TRAILER,
+        ANSWER_OVER
+    } part;
     uint64_t left; /* of the body or the chunk */
     size_t passed_over;
 };
 void http_answer_begin(struct http_answer *a); /* *a zeroed or used before */
 void http_answer_deinit(struct http_answer *a);
-enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece, struct err *err);
+enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece,
+                                        struct err *err);
 /* A header of the head that is there, the first of its name; p is NULL if there is none. Valid until the next begin. */
 struct str http_answer_header(const struct http_answer *a, struct str name);
 /* What stands behind the version in the first line of a head: "404 Not Found", or whatever the server calls it. */

@@ -26,7 +26,9 @@ bool http_basic_parse(struct arena *a, struct str value, struct str *user, struc
     if (value.n < 6 || !str_eq_nocase(str_sub(value, 0, 6), STR("Basic ")))
         return false;
     struct buf plain = { 0 };
-    char *p = base64_decode(str_from(value, 6), BASE64_STD, &plain) ? arena_try_alloc(a, plain.n + 1) : NULL;
+    char *p = base64_decode(str_from(value, 6), BASE64_STD, &plain)
+                  ? arena_try_alloc(a, plain.n + 1)
+                  : NULL;
     struct str pair = p ? str_of(memcpy(p, plain.p, plain.n), plain.n) : STR_EMPTY;
     explicit_bzero(plain.p, plain.capacity); /* no password is left on the heap */
     buf_deinit(&plain);
@@ -84,15 +86,17 @@ static struct str signed_host(struct arena *a, const struct http_url *u)
     return usual ? arena_str(a, str_sub(u->host, 0, u->host.n - port.n - 1)) : u->host;
 }
 
-size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct sigv4_credentials *cred,
-                  struct http_header *out)
+size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
+                  const struct sigv4_credentials *cred, struct http_header *out)
 {
     size_t out_count = 0;
-    bool s3 = str_eq(req->service, STR("s3")); /* announces the body's hash, and encodes paths once, not twice */
+    bool s3 = str_eq(req->service,
+                     STR("s3")); /* announces the body's hash, and encodes paths once, not twice */
     struct civil t;
     civil_from_unix(req->now.s, 0, 0, &t);
     struct str date = arena_printf(a, "%04d%02d%02d", (int)t.year, t.month, t.day);
-    struct str stamp = arena_printf(a, "%.*sT%02d%02d%02dZ", STR_ARG(date), t.hour, t.minute, t.second);
+    struct str stamp =
+        arena_printf(a, "%.*sT%02d%02d%02dZ", STR_ARG(date), t.hour, t.minute, t.second);
     struct buf body_hash = { 0 };
     if (req->body_sha256.n)
         buf_str(&body_hash, req->body_sha256);
@@ -137,8 +141,8 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct
     }
     buf_printf(&canonical, "\n%.*s\n%.*s", STR_ARG(buf_view(&names)), STR_ARG(payload));
 
-    struct str scope = arena_printf(a, "%.*s/%.*s/%.*s/aws4_request", STR_ARG(date), STR_ARG(req->region),
-                                    STR_ARG(req->service));
+    struct str scope = arena_printf(a, "%.*s/%.*s/%.*s/aws4_request", STR_ARG(date),
+                                    STR_ARG(req->region), STR_ARG(req->service));
     struct buf to_sign = { 0 };
     buf_printf(&to_sign, "AWS4-HMAC-SHA256\n%.*s\n%.*s\n", STR_ARG(stamp), STR_ARG(scope));
     hash_sha256_hex(buf_view(&canonical), &to_sign);
@@ -152,8 +156,8 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct
     hmac(k, buf_view(&to_sign), k);
 
     struct buf value = { 0 };
-    buf_printf(&value, "AWS4-HMAC-SHA256 Credential=%.*s/%.*s, SignedHeaders=%.*s, Signature=", STR_ARG(cred->access_key),
-               STR_ARG(scope), STR_ARG(buf_view(&names)));
+    buf_printf(&value, "AWS4-HMAC-SHA256 Credential=%.*s/%.*s, SignedHeaders=%.*s, Signature=",
+               STR_ARG(cred->access_key), STR_ARG(scope), STR_ARG(buf_view(&names)));
     hex_encode(str_of((const char *)k, sizeof k), &value);
     out[out_count++] = (struct http_header){ STR("Authorization"), arena_str_take(a, &value) };
     ASSERT(out_count <= SIGV4_HEADERS_MAX);

@@ -17,7 +17,8 @@
 /* "Basic <base64 of user:password>". */
 void http_basic_write(struct buf *b, struct str user, struct str password);
 /* Go's Request.BasicAuth on an Authorization value; texts in the arena. False if it is none. */
-MUST_CHECK bool http_basic_parse(struct arena *a, struct str value, struct str *user, struct str *password);
+MUST_CHECK bool http_basic_parse(struct arena *a, struct str value, struct str *user,
+                                 struct str *password);
 
 struct sigv4_credentials {
     struct str access_key, secret_key;
@@ -36,7 +37,7 @@ struct sigv4_request {
 #define SIGV4_HEADERS_MAX 4
 /* Adds X-Amz-Date, for s3 X-Amz-Content-Sha256, X-Amz-Security-Token if there is one, and Authorization to out (room for
  * SIGV4_HEADERS_MAX); returns how many. Texts in the arena. */
-size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct sigv4_credentials *cred,
-                  struct http_header *out);
+size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
+                  const struct sigv4_credentials *cred, struct http_header *out);
 
 #endif

@@ -18,17 +18,22 @@
 
 #include <stdio.h>
 
-#define REFRESH_BEFORE_MS   (5 * 60 * 1000)  /* of what has an end */
-#define LIFETIME_DEFAULT_MS (60 * 60 * 1000) /* of what does not say */
-#define METADATA_TIMEOUT_MS 1000 /* the address answers at once or is not there */
-#define CONTAINER_TIMEOUT_MS 5000
+#define REFRESH_BEFORE_MS      (5 * 60 * 1000)  /* of what has an end */
+#define LIFETIME_DEFAULT_MS    (60 * 60 * 1000) /* of what does not say */
+#define METADATA_TIMEOUT_MS    1000             /* the address answers at once or is not there */
+#define CONTAINER_TIMEOUT_MS   5000
 #define METADATA_TOKEN_SECONDS "21600"
 
 #define CONTAINER_HOST "http://169.254.170.2"
 #define METADATA_PATH  "/latest/meta-data/iam/security-credentials/"
 
 enum {
-    STATE_START, STATE_WEB_IDENTITY, STATE_CONTAINER, STATE_METADATA_TOKEN, STATE_METADATA_ROLE, STATE_METADATA_KEYS,
+    STATE_START,
+    STATE_WEB_IDENTITY,
+    STATE_CONTAINER,
+    STATE_METADATA_TOKEN,
+    STATE_METADATA_ROLE,
+    STATE_METADATA_KEYS,
     STATE_ROLE,
 };
 
@@ -95,28 +100,35 @@ static void add_header(struct aws_request *next, struct str name, struct str val
     next->headers[next->headers_count++] = (struct http_header){ name, value };
 }
 
-static void form_request(struct aws_request *next, const struct http_client_config *http, struct str url, struct str body)
+static void form_request(struct aws_request *next, const struct http_client_config *http,
+                         struct str url, struct str body)
 {
     *next = (struct aws_request){ .method = STR("POST"), .url = url, .body = body, .http = http };
     add_header(next, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
 }
 
-bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials, struct str region, const char *service,
-              struct aws_request *q, struct err *err)
+bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials,
+              struct str region, const char *service, struct aws_request *q, struct err *err)
 {
     struct http_url parsed;
     ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AWS_HEADERS_MAX);
     if (!http_url_parse(w->arena, q->url, &parsed, err))
         return false;
-    const struct sigv4_request r = { .method = q->method, .url = &parsed, .headers = q->headers, .headers_count = q->headers_count,
-                                     .body = q->body, .region = region, .service = str_c(service), .now = w->now };
+    const struct sigv4_request r = { .method = q->method,
+                                     .url = &parsed,
+                                     .headers = q->headers,
+                                     .headers_count = q->headers_count,
+                                     .body = q->body,
+                                     .region = region,
+                                     .service = str_c(service),
+                                     .now = w->now };
     q->headers_count += sigv4_sign(w->arena, &r, credentials, q->headers + q->headers_count);
     return true;
 }
 
-bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *credentials, struct str region,
-                     const char *service, const struct http_client_config *http, struct str url, struct str body,
-                     struct aws_request *next, struct err *err)
+bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *credentials,
+                     struct str region, const char *service, const struct http_client_config *http,
+                     struct str url, struct str body, struct aws_request *next, struct err *err)
 {
     form_request(next, http, url, body);
     return aws_sign(w, credentials, region, service, next, err);
@@ -159,7 +171,8 @@ static void remember(struct aws_credentials *c, const struct aws_world *w, struc
     if (expiration.n > 0 && rfc3339_parse(expiration, &end, &offset))
         until = wire_time_to_ms(end);
     struct str s = arena_printf(w->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(c->value.access_key),
-                                STR_ARG(c->value.secret_key), STR_ARG(c->value.session_token), (long long)until);
+                                STR_ARG(c->value.secret_key), STR_ARG(c->value.session_token),
+                                (long long)until);
     w->remember(w->arg, c->cache_key, s);
 }
 
@@ -169,8 +182,8 @@ static bool recall(struct aws_credentials *c, const struct aws_world *w)
     struct sigv4_credentials v;
     int64_t ms;
     if (!str_split(&s, '\n', &v.access_key) || !str_split(&s, '\n', &v.secret_key) ||
-        !str_split(&s, '\n', &v.session_token) || !str_split(&s, '\n', &until) || !num_parse_i64(until, 10, &ms) ||
-        wire_time_to_ms(w->now) >= ms - REFRESH_BEFORE_MS)
+        !str_split(&s, '\n', &v.session_token) || !str_split(&s, '\n', &until) ||
+        !num_parse_i64(until, 10, &ms) || wire_time_to_ms(w->now) >= ms - REFRESH_BEFORE_MS)
         return false;
     c->value = v;
     return true;
@@ -184,15 +197,16 @@ static struct str session_name(const struct aws_world *w)
 }
 
 /* The source has spoken: value is it, or signs for the role. */
-static enum aws_step have_source(struct aws_credentials *c, const struct aws_world *w, struct aws_request *next,
-                                     struct err *err)
+static enum aws_step have_source(struct aws_credentials *c, const struct aws_world *w,
+                                 struct aws_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
     struct buf b = { 0 };
     if (config->role_arn.n == 0)
         return AWS_DONE;
     c->cache_key = arena_printf(w->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
-                                STR_ARG(config->role_arn), STR_ARG(config->external_id), STR_ARG(c->value.access_key));
+                                STR_ARG(config->role_arn), STR_ARG(config->external_id),
+                                STR_ARG(c->value.access_key));
     if (recall(c, w))
         return AWS_DONE;
     c->state = STATE_ROLE;
@@ -202,29 +216,31 @@ static enum aws_step have_source(struct aws_credentials *c, const struct aws_wor
     http_form_add(&b, "RoleArn", config->role_arn);
     http_form_add(&b, "RoleSessionName", session_name(w));
     http_form_add(&b, "Version", STR("2011-06-15"));
-    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w), arena_str_take(w->arena, &b), next,
-                           err)
+    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w),
+                           arena_str_take(w->arena, &b), next, err)
                ? AWS_ASK
                : AWS_FAILED;
 }
 
 /* ---- web identity ---- */
 
-static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aws_world *w, struct str path,
-                                          struct aws_request *next, struct err *err)
+static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aws_world *w,
+                                      struct str path, struct aws_request *next, struct err *err)
 {
-    struct str token, role = aws_environment(w, "AWS_ROLE_ARN"), name = aws_environment(w, "AWS_ROLE_SESSION_NAME");
+    struct str token, role = aws_environment(w, "AWS_ROLE_ARN"),
+                      name = aws_environment(w, "AWS_ROLE_SESSION_NAME");
     struct err why = { 0 };
     struct buf b = { 0 };
     if (role.n == 0)
         return none(err, "role ARN is not set");
-    c->cache_key = arena_printf(w->arena, "aws web identity\n%.*s\n%.*s\n%.*s", STR_ARG(c->region), STR_ARG(role),
-                                STR_ARG(path));
+    c->cache_key = arena_printf(w->arena, "aws web identity\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
+                                STR_ARG(role), STR_ARG(path));
     if (recall(c, w))
         return have_source(c, w, next, err);
     if (!w->read_file(w->arg, path, &token, &why))
-        return none(err, "failed to retrieve jwt from provide source: unable to read file at %.*s: %s", STR_ARG(path),
-                    why.text);
+        return none(err,
+                    "failed to retrieve jwt from provide source: unable to read file at %.*s: %s",
+                    STR_ARG(path), why.text);
     c->state = STATE_WEB_IDENTITY;
     http_form_add(&b, "Action", STR("AssumeRoleWithWebIdentity"));
     http_form_add(&b, "RoleArn", role);
@@ -239,7 +255,8 @@ static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aw
 
 static struct str credentials_path(const struct aws_world *w)
 {
-    struct str path = aws_environment(w, "AWS_SHARED_CREDENTIALS_FILE"), home = aws_environment(w, "HOME");
+    struct str path = aws_environment(w, "AWS_SHARED_CREDENTIALS_FILE"),
+               home = aws_environment(w, "HOME");
     return path.n > 0 ? path : arena_printf(w->arena, "%.*s/.aws/credentials", STR_ARG(home));
 }
 
@@ -271,14 +288,14 @@ static void read_profile(struct str text, struct str profile, struct sigv4_crede
 static bool container_host_is_local(struct str host)
 {
     struct ip ip;
-    if (str_eq(host, STR("localhost")) || str_eq(host, STR("169.254.170.2")) || str_eq(host, STR("169.254.170.23")) ||
-        str_eq_nocase(host, STR("fd00:ec2::23")))
+    if (str_eq(host, STR("localhost")) || str_eq(host, STR("169.254.170.2")) ||
+        str_eq(host, STR("169.254.170.23")) || str_eq_nocase(host, STR("fd00:ec2::23")))
         return true;
     return ip_parse(host, &ip) && ip_is_loopback(&ip);
 }
 
-static enum aws_step ask_container(struct aws_credentials *c, const struct aws_world *w, struct str url,
-                                       struct aws_request *next, struct err *err)
+static enum aws_step ask_container(struct aws_credentials *c, const struct aws_world *w,
+                                   struct str url, struct aws_request *next, struct err *err)
 {
     struct http_url parsed;
     struct err why = { 0 };
@@ -289,15 +306,20 @@ static enum aws_step ask_container(struct aws_credentials *c, const struct aws_w
         return have_source(c, w, next, err);
     if (!http_url_parse(w->arena, url, &parsed, &why))
         return none(err, "invalid URL: %s", why.text);
-    if (!str_eq_nocase(parsed.scheme, STR("https")) && !container_host_is_local(http_url_hostname(&parsed)))
-        return none(err, "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
+    if (!str_eq_nocase(parsed.scheme, STR("https")) &&
+        !container_host_is_local(http_url_hostname(&parsed)))
+        return none(err,
+                    "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
                     STR_ARG(http_url_hostname(&parsed)));
     if (path.n > 0 && !w->read_file(w->arg, path, &token, &why))
-        return none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path), why.text);
+        return none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path),
+                    why.text);
     if (str_find_byte(token, '\r') != STR_NPOS || str_find_byte(token, '\n') != STR_NPOS)
         return none(err, "authorization token contains invalid newline sequence");
     c->state = STATE_CONTAINER;
-    *next = (struct aws_request){ .method = STR("GET"), .url = url, .timeout_ms = CONTAINER_TIMEOUT_MS };
+    *next = (struct aws_request){ .method = STR("GET"),
+                                  .url = url,
+                                  .timeout_ms = CONTAINER_TIMEOUT_MS };
     add_header(next, STR("Accept"), STR("application/json"));
     if (token.n > 0)
         add_header(next, STR("Authorization"), token);
@@ -316,19 +338,20 @@ static struct str metadata_url(const struct aws_world *w)
                : STR("http://169.254.169.254");
 }
 
-static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_world *w, struct str path, int state,
-                                      struct aws_request *next)
+static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_world *w,
+                                  struct str path, int state, struct aws_request *next)
 {
     c->state = state;
-    *next = (struct aws_request){ .method = STR("GET"), .url = join_url(w->arena, c->metadata_url, path),
-                                   .timeout_ms = METADATA_TIMEOUT_MS };
+    *next = (struct aws_request){ .method = STR("GET"),
+                                  .url = join_url(w->arena, c->metadata_url, path),
+                                  .timeout_ms = METADATA_TIMEOUT_MS };
     if (c->metadata_token.n > 0)
         add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
     return AWS_ASK;
 }
 
-static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_world *w, struct aws_request *next,
-                                      struct err *err)
+static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_world *w,
+                                  struct aws_request *next, struct err *err)
 {
     if (environment_is_true(w, "AWS_EC2_METADATA_DISABLED"))
         return none(err, "no valid credential sources found");
@@ -339,28 +362,31 @@ static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_wo
     c->state = STATE_METADATA_TOKEN;
     *next = (struct aws_request){ .method = STR("PUT"),
                                   .timeout_ms = METADATA_TIMEOUT_MS,
-                                  .url = join_url(w->arena, c->metadata_url, STR("/latest/api/token")) };
+                                  .url = join_url(w->arena, c->metadata_url,
+                                                  STR("/latest/api/token")) };
     add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
     return AWS_ASK;
 }
 
 /* No token is no end: a service of the first version knows none, and behind one hop too many nobody gets one. */
 static enum aws_step got_metadata_token(struct aws_credentials *c, const struct aws_world *w,
-                                            const struct aws_answer *res, struct aws_request *next,
-                                            struct err *err)
+                                        const struct aws_answer *res, struct aws_request *next,
+                                        struct err *err)
 {
     bool got = res->arrived && res->status == 200;
     bool without = !res->arrived || res->status == 403 || res->status == 404 || res->status == 405;
     if (!got && (!without || environment_is_true(w, "AWS_EC2_METADATA_V1_DISABLED")))
         return none(err, "no EC2 IMDS token: %s",
-                    res->arrived ? arena_cstr(w->arena, arena_printf(w->arena, "status %d", res->status)) : res->err.text);
+                    res->arrived
+                        ? arena_cstr(w->arena, arena_printf(w->arena, "status %d", res->status))
+                        : res->err.text);
     c->metadata_token = got ? str_trim(res->body) : STR_EMPTY;
     return get_metadata(c, w, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
 }
 
 static enum aws_step got_metadata_role(struct aws_credentials *c, const struct aws_world *w,
-                                           const struct aws_answer *res, struct aws_request *next,
-                                           struct err *err)
+                                       const struct aws_answer *res, struct aws_request *next,
+                                       struct err *err)
 {
     struct str rest = res->body, role;
     if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
@@ -372,8 +398,9 @@ static enum aws_step got_metadata_role(struct aws_credentials *c, const struct a
 /* ---- answers ---- */
 
 /* What containers and instances answer. */
-static enum aws_step got_json(struct aws_credentials *c, const struct aws_world *w, const struct aws_answer *res,
-                                  struct aws_request *next, struct err *err)
+static enum aws_step got_json(struct aws_credentials *c, const struct aws_world *w,
+                              const struct aws_answer *res, struct aws_request *next,
+                              struct err *err)
 {
     struct str expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
     struct err why = { 0 };
@@ -398,9 +425,11 @@ static enum aws_step got_json(struct aws_credentials *c, const struct aws_world 
 }
 
 /* What STS answers. */
-static bool got_xml(struct aws_credentials *c, const struct aws_world *w, const struct aws_answer *res)
+static bool got_xml(struct aws_credentials *c, const struct aws_world *w,
+                    const struct aws_answer *res)
 {
-    c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"), aws_element(res->body, "SecretAccessKey"),
+    c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"),
+                                           aws_element(res->body, "SecretAccessKey"),
                                            aws_element(res->body, "SessionToken") };
     if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
         return false;
@@ -408,15 +437,17 @@ static bool got_xml(struct aws_credentials *c, const struct aws_world *w, const 
     return true;
 }
 
-enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w, const struct aws_answer *res,
-                                     struct aws_request *next, struct err *err)
+enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w,
+                                     const struct aws_answer *res, struct aws_request *next,
+                                     struct err *err)
 {
     bool sts = c->state == STATE_WEB_IDENTITY || c->state == STATE_ROLE;
     if (c->state == STATE_METADATA_TOKEN)
         return got_metadata_token(c, w, res, next, err);
     if (sts && (!res->arrived || res->status / 100 != 2)) {
         if (res->arrived)
-            err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", res->status, STR_ARG(aws_element(res->body, "Message")));
+            err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", res->status,
+                    STR_ARG(aws_element(res->body, "Message")));
         else
             *err = res->err;
         return AWS_REFUSED;
@@ -427,19 +458,21 @@ enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws
         return none(err, "no credentials in the answer");
     if (sts)
         return c->state == STATE_ROLE ? AWS_DONE : have_source(c, w, next, err);
-    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, w, res, next, err) : got_json(c, w, res, next, err);
+    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, w, res, next, err)
+                                           : got_json(c, w, res, next, err);
 }
 
 /* ---- the chain ---- */
 
-enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w, struct aws_request *next,
-                                        struct err *err)
+enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w,
+                                    struct aws_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
     struct err ignored = { 0 };
     struct str text, profile = config->profile;
     c->state = STATE_START;
-    c->value = (struct sigv4_credentials){ .access_key = config->access_key, .secret_key = config->secret_key };
+    c->value = (struct sigv4_credentials){ .access_key = config->access_key,
+                                           .secret_key = config->secret_key };
     if (c->value.access_key.n == 0 && profile.n == 0) {
         c->value = (struct sigv4_credentials){ aws_environment(w, "AWS_ACCESS_KEY_ID"),
                                                aws_environment(w, "AWS_SECRET_ACCESS_KEY"),

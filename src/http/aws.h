@@ -21,10 +21,12 @@ struct aws_world { /* what it is told of the machine */
     struct arena *arena;
     struct wire_time now;
     void *arg;
-    struct str (*environment)(void *arg, const char *name);                                /* empty: unset */
-    bool (*read_file)(void *arg, struct str path, struct str *text, struct err *err);      /* text in the arena */
-    struct str (*recall)(void *arg, struct str key);                 /* what remember() was given last; empty: nothing */
-    void (*remember)(void *arg, struct str key, struct str value);   /* for a day at most */
+    struct str (*environment)(void *arg, const char *name); /* empty: unset */
+    bool (*read_file)(void *arg, struct str path, struct str *text,
+                      struct err *err); /* text in the arena */
+    struct str (*recall)(void *arg,
+                         struct str key); /* what remember() was given last; empty: nothing */
+    void (*remember)(void *arg, struct str key, struct str value); /* for a day at most */
 };
 
 #define AWS_HEADERS_MAX 8
@@ -51,15 +53,18 @@ enum aws_step {
 struct aws_credentials {
     struct sigv4_credentials value; /* valid after AWS_DONE */
     const struct sigv4_config *config;
-    const struct http_client_config *http; /* for STS; the sources on the machine are asked without it */
+    const struct http_client_config
+        *http; /* for STS; the sources on the machine are asked without it */
     struct str region;
     /* Its own. */
     int state;
     struct str cache_key, metadata_url, metadata_token;
 };
-enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w, struct aws_request *next, struct err *err);
-enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w, const struct aws_answer *answer,
-                                     struct aws_request *next, struct err *err);
+enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w,
+                                    struct aws_request *next, struct err *err);
+enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w,
+                                     const struct aws_answer *answer, struct aws_request *next,
+                                     struct err *err);
 
 struct str aws_environment(const struct aws_world *w, const char *name);
 /* The configured region, else that of the environment; empty if neither has one. */
@@ -72,12 +77,15 @@ struct str aws_service_url(const struct aws_world *w, const char *service, struc
  * returned as it is. */
 struct str aws_url(struct arena *a, struct str endpoint);
 /* Signs a request as it stands; there is room for SIGV4_HEADERS_MAX headers more. False with err: the URL is bad. */
-MUST_CHECK bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials, struct str region,
-                         const char *service, struct aws_request *q, struct err *err);
+MUST_CHECK bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials,
+                         struct str region, const char *service, struct aws_request *q,
+                         struct err *err);
 /* A POST of a form, signed. False with err: the URL is bad. */
-MUST_CHECK bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *credentials, struct str region,
-                                const char *service, const struct http_client_config *http, struct str url, struct str body,
-                                struct aws_request *next, struct err *err);
+MUST_CHECK bool aws_signed_post(const struct aws_world *w,
+                                const struct sigv4_credentials *credentials, struct str region,
+                                const char *service, const struct http_client_config *http,
+                                struct str url, struct str body, struct aws_request *next,
+                                struct err *err);
 /* The text of an XML element; for answers that hold each only once and no markup inside. */
 struct str aws_element(struct str xml, const char *name);
 

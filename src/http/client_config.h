@@ -16,12 +16,13 @@ enum http_tls_version { HTTP_TLS_DEFAULT, HTTP_TLS_10, HTTP_TLS_11, HTTP_TLS_12,
 extern const char *const http_tls_version_names[]; /* "", "TLS10", ... NULL */
 
 struct http_tls_config {
-    struct str ca, cert, key;                /* PEM, inline; key is secret */
+    struct str ca, cert, key; /* PEM, inline; key is secret */
     struct str ca_file, cert_file, key_file;
-    struct str ca_ref, cert_ref, key_ref;    /* no secret manager here: refused when a client is built */
+    struct str ca_ref, cert_ref,
+        key_ref; /* no secret manager here: refused when a client is built */
     struct str server_name;
     bool insecure_skip_verify;
-    int min_version, max_version;            /* enum http_tls_version */
+    int min_version, max_version; /* enum http_tls_version */
 };
 struct http_basic_auth {
     struct str username, username_file, username_ref;
@@ -75,8 +76,10 @@ extern const struct bind_type http_header_config_bind; /* an entry of http_heade
 /* The keys of the block inside another object (jobs, alertmanagers, remote_write), without its checks: the owner calls
  * http_client_config_check() itself. */
 extern const struct bind_type http_client_config_inline_bind;
-extern const struct bind_type http_client_config_inline_http1_bind; /* enable_http2 is off unless it is given */
-extern const struct bind_type http_client_config_inline_bare_bind; /* nor are redirects followed by default */
+extern const struct bind_type
+    http_client_config_inline_http1_bind; /* enable_http2 is off unless it is given */
+extern const struct bind_type
+    http_client_config_inline_bare_bind; /* nor are redirects followed by default */
 
 /* The defaults: redirects followed, HTTP/2 on. */
 void http_client_config_init(struct http_client_config *c);

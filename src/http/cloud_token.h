@@ -22,7 +22,8 @@ struct azuread_config {
 };
 struct google_identity {
     struct str scope;
-    struct str credentials, credentials_file; /* JSON, or where it is; both empty: the default credentials */
+    struct str credentials,
+        credentials_file; /* JSON, or where it is; both empty: the default credentials */
 };
 
 struct token_world { /* what it is told of the machine */
@@ -31,16 +32,17 @@ struct token_world { /* what it is told of the machine */
     struct str id; /* of an assertion: never the same twice */
     void *arg;
     struct str (*environment)(void *arg, const char *name);
-    bool (*read_file)(void *arg, struct str path, struct str *text, struct err *err); /* text in the arena */
+    bool (*read_file)(void *arg, struct str path, struct str *text,
+                      struct err *err); /* text in the arena */
 };
-struct token_request { /* in the world's arena */
+struct token_request {       /* in the world's arena */
     struct str url, form;    /* form empty: a GET */
     struct http_header more; /* name empty: none */
     bool machine;            /* of the machine's own service: nothing configured, no proxy */
 };
-MUST_CHECK bool token_request_azure(const struct token_world *w, const struct azuread_config *c, struct token_request *q,
-                                    struct err *err);
-MUST_CHECK bool token_request_google(const struct token_world *w, const struct google_identity *c, struct token_request *q,
-                                     struct err *err);
+MUST_CHECK bool token_request_azure(const struct token_world *w, const struct azuread_config *c,
+                                    struct token_request *q, struct err *err);
+MUST_CHECK bool token_request_google(const struct token_world *w, const struct google_identity *c,
+                                     struct token_request *q, struct err *err);
 
 #endif

@@ -12,7 +12,8 @@ enum {
 
 enum coding { GZIP, DEFLATE, ZSTD, CODINGS };
 
-static const struct str codings[CODINGS] = { STR_INIT("gzip"), STR_INIT("deflate"), STR_INIT("zstd") };
+static const struct str codings[CODINGS] = { STR_INIT("gzip"), STR_INIT("deflate"),
+                                             STR_INIT("zstd") };
 
 struct packer { /* one of the two */
     struct deflater *deflater;
@@ -23,7 +24,8 @@ static struct packer packer_new(enum coding c)
 {
     if (c == ZSTD)
         return (struct packer){ .zstd = zstd_packer_new(LEVEL) };
-    return (struct packer){ .deflater = deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
+    return (struct packer){ .deflater =
+                                deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
 }
 
 static void packer_write(struct packer p, struct str in, bool last, struct buf *out)
@@ -81,7 +83,8 @@ static enum coding choose(struct str accepted)
     while (str_split(&rest, ',', &one)) {
         struct str name = str_trim(str_sub(one, 0, str_find_byte(one, ';')));
         for (enum coding c = 0; c < CODINGS; c++)
-            if (str_eq_nocase(name, codings[c]) && http_accept_encoding_quality(accepted, codings[c]) > 0)
+            if (str_eq_nocase(name, codings[c]) &&
+                http_accept_encoding_quality(accepted, codings[c]) > 0)
                 return c;
     }
     return CODINGS;

@@ -10,7 +10,8 @@ enum { PARTS_MAX = 1000 };
 
 static bool may_be_urlencoded(struct str method)
 {
-    return str_eq(method, STR("POST")) || str_eq(method, STR("PUT")) || str_eq(method, STR("PATCH"));
+    return str_eq(method, STR("POST")) || str_eq(method, STR("PUT")) ||
+           str_eq(method, STR("PATCH"));
 }
 
 /* The line at the start of *rest, without its end. */
@@ -30,7 +31,8 @@ static bool read_part(struct arena *a, struct str part, struct http_param *out)
     bool named = false;
     while ((line = take_line(&part)).n) {
         size_t colon = str_find_byte(line, ':');
-        if (colon == STR_NPOS || !str_eq_nocase(str_sub(line, 0, colon), STR("Content-Disposition")) ||
+        if (colon == STR_NPOS ||
+            !str_eq_nocase(str_sub(line, 0, colon), STR("Content-Disposition")) ||
             !http_media_type_parse(a, str_trim(str_from(line, colon + 1)), &disposition, &ignored))
             continue;
         out->name = http_media_param(&disposition, STR("name"));
@@ -44,7 +46,8 @@ static bool read_part(struct arena *a, struct str part, struct http_param *out)
 /* Where `line` begins a boundary, and not a longer word. */
 static size_t find_boundary(struct str s, struct str line)
 {
-    for (size_t at = 0, found; (found = str_find(str_from(s, at), line)) != STR_NPOS; at += found + 1) {
+    for (size_t at = 0, found; (found = str_find(str_from(s, at), line)) != STR_NPOS;
+         at += found + 1) {
         struct str after = str_from(s, at + found + line.n);
         if (after.n == 0 || ascii_is_space(after.p[0]) || str_starts(after, STR("--")))
             return at + found;
@@ -52,7 +55,8 @@ static size_t find_boundary(struct str s, struct str line)
     return STR_NPOS;
 }
 
-static void read_multipart(struct arena *a, struct str body, struct str boundary, struct http_params *out)
+static void read_multipart(struct arena *a, struct str body, struct str boundary,
+                           struct http_params *out)
 {
     struct str line = arena_printf(a, "\n--%.*s", STR_ARG(boundary));
     struct str rest = body;
@@ -72,7 +76,8 @@ static void read_multipart(struct arena *a, struct str body, struct str boundary
             return;
         }
         struct str part = str_sub(rest, 0, end);
-        out->n += read_part(a, str_ends(part, STR("\r")) ? str_sub(part, 0, part.n - 1) : part, &out->v[out->n]);
+        out->n += read_part(a, str_ends(part, STR("\r")) ? str_sub(part, 0, part.n - 1) : part,
+                            &out->v[out->n]);
         rest = str_from(rest, end + line.n);
     }
 }
@@ -94,9 +99,11 @@ void http_request_params(const struct http_request *req, struct http_params *out
     struct str said = http_request_header(req, STR("Content-Type"));
     struct err err = { 0 };
     bool is_faulty = said.n && !http_media_type_parse(req->arena, said, &type, &err);
-    if (str_eq(type.type, STR("application/x-www-form-urlencoded")) && may_be_urlencoded(req->method))
+    if (str_eq(type.type, STR("application/x-www-form-urlencoded")) &&
+        may_be_urlencoded(req->method))
         http_params_parse(req->arena, req->body, &form);
-    else if (req->body.n && str_eq(type.type, STR("multipart/form-data")) && http_media_param(&type, STR("boundary")).n)
+    else if (req->body.n && str_eq(type.type, STR("multipart/form-data")) &&
+             http_media_param(&type, STR("boundary")).n)
         read_multipart(req->arena, req->body, http_media_param(&type, STR("boundary")), &parts);
     if (is_faulty && may_be_urlencoded(req->method))
         form.fault = arena_str(req->arena, err_text(&err));
@@ -105,7 +112,8 @@ void http_request_params(const struct http_request *req, struct http_params *out
         *out = query;
         return;
     }
-    *out = (struct http_params){ .v = arena_alloc_array(req->arena, form.n + query.n + parts.n, sizeof *out->v) };
+    *out = (struct http_params){ .v = arena_alloc_array(req->arena, form.n + query.n + parts.n,
+                                                        sizeof *out->v) };
     append(out, &form);
     append(out, &query);
     append(out, &parts);

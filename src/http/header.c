@@ -135,7 +135,8 @@ static struct str unquote(struct arena *a, struct str s)
     char *p = arena_alloc(a, s.n);
     size_t n = 0;
     for (size_t i = 1; i + 1 < s.n; i++) {
-        if (s.p[i] == '\\' && i + 2 < s.n && str_find_byte(STR("()<>@,;:\\\"/[]?="), s.p[i + 1]) != STR_NPOS)
+        if (s.p[i] == '\\' && i + 2 < s.n &&
+            str_find_byte(STR("()<>@,;:\\\"/[]?="), s.p[i + 1]) != STR_NPOS)
             i++;
         p[n++] = s.p[i];
     }
@@ -147,7 +148,8 @@ static bool quoted_or_token(struct str s)
     return is_token(s) || (s.n >= 2 && s.p[0] == '"' && s.p[s.n - 1] == '"');
 }
 
-bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m, struct err *err)
+bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m,
+                           struct err *err)
 {
     struct str rest = s, head, param;
     split_quoted(&rest, ';', &head);

@@ -26,13 +26,14 @@ unsigned http_accept_encoding_quality(struct str accept_encoding, struct str cod
 
 #define HTTP_MEDIA_PARAMS_MAX 16
 struct http_media_type {
-    struct str type; /* lower case: "text/plain" */
+    struct str type;                                  /* lower case: "text/plain" */
     struct http_header params[HTTP_MEDIA_PARAMS_MAX]; /* names in lower case, values unquoted */
     size_t params_count;
 };
 /* Go's mime.ParseMediaType without RFC 2231 continuations. Errors: "mime: no media type", …; after one in a parameter
  * m->type is set. */
-MUST_CHECK bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m, struct err *err);
+MUST_CHECK bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m,
+                                      struct err *err);
 struct str http_media_param(const struct http_media_type *m, struct str name);
 
 #endif

@@ -7,7 +7,8 @@ static bool is_absent(struct json_reader *r, const struct json_member *m, unsign
                           : m->number ? JR_NUMBER
                           : m->inner  ? JR_OBJECT
                                       : JR_ARRAY;
-    return how & MEMBERS_LENIENT ? jr_peek(r) != wanted : (how & MEMBERS_OR_NULL) && jr_peek(r) == JR_NULL;
+    return how & MEMBERS_LENIENT ? jr_peek(r) != wanted
+                                 : (how & MEMBERS_OR_NULL) && jr_peek(r) == JR_NULL;
 }
 
 static bool read_value(struct json_reader *r, const struct json_member *m, unsigned how)
@@ -32,14 +33,16 @@ bool members_read(struct json_reader *r, const struct json_member *members, unsi
     bool ok = jr_object(r);
     while (ok && jr_member(r, &key)) {
         const struct json_member *m = members;
-        while (m->name && !(how & MEMBERS_ANY_CASE ? str_eq_nocase(key, str_c(m->name)) : str_eq(key, str_c(m->name))))
+        while (m->name && !(how & MEMBERS_ANY_CASE ? str_eq_nocase(key, str_c(m->name))
+                                                   : str_eq(key, str_c(m->name))))
             m++;
         ok = read_value(r, m, how);
     }
     return !r->failed;
 }
 
-bool members_parse(struct arena *a, struct str text, const struct json_member *members, unsigned how, struct err *err)
+bool members_parse(struct arena *a, struct str text, const struct json_member *members,
+                   unsigned how, struct err *err)
 {
     struct json_reader r;
     json_reader_init(&r, text, a);

@@ -9,8 +9,8 @@
 
 enum {
     MEMBERS_ANY_CASE = 1, /* of names */
-    MEMBERS_OR_NULL = 2, /* null counts as absent */
-    MEMBERS_LENIENT = 4, /* so does a value of any other type; without these it is an error */
+    MEMBERS_OR_NULL = 2,  /* null counts as absent */
+    MEMBERS_LENIENT = 4,  /* so does a value of any other type; without these it is an error */
 };
 
 struct json_member { /* a name, and one way to take its value; a table ends with an empty row */
@@ -18,7 +18,7 @@ struct json_member { /* a name, and one way to take its value; a table ends with
     struct str *text;
     bool *flag;
     int64_t *number;
-    const struct json_member *inner; /* of an object */
+    const struct json_member *inner;                 /* of an object */
     bool (*each)(struct json_reader *r, void *into); /* reads one element of an array */
     bool (*read)(struct json_reader *r, void *into); /* reads the value, whatever it is */
     void *into;
@@ -27,7 +27,7 @@ struct json_member { /* a name, and one way to take its value; a table ends with
 
 /* Errors stay with the reader. */
 bool members_read(struct json_reader *r, const struct json_member *members, unsigned how);
-MUST_CHECK bool members_parse(struct arena *a, struct str text, const struct json_member *members, unsigned how,
-                              struct err *err);
+MUST_CHECK bool members_parse(struct arena *a, struct str text, const struct json_member *members,
+                              unsigned how, struct err *err);
 
 #endif

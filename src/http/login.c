@@ -18,17 +18,22 @@ bool http_login_init(struct http_login *l, struct str header, struct str from, s
     struct str rest = from, one;
     *l = (struct http_login){ .header = header };
     if (header.n == 0)
-        return from.n == 0 || err_set(err, ERR_INVALID, "--web.user-header-from: --web.user-header is not given");
+        return from.n == 0 ||
+               err_set(err, ERR_INVALID, "--web.user-header-from: --web.user-header is not given");
     while (str_split(&rest, ',', &one)) {
         one = str_trim(one);
         if (l->from_count == HTTP_LOGIN_NETWORKS_MAX)
-            return err_set(err, ERR_LIMIT, "--web.user-header-from: more than %d networks", HTTP_LOGIN_NETWORKS_MAX);
+            return err_set(err, ERR_LIMIT, "--web.user-header-from: more than %d networks",
+                           HTTP_LOGIN_NETWORKS_MAX);
         if (!parse_network(one, &l->from[l->from_count]))
-            return err_set(err, ERR_INVALID, "--web.user-header-from: \"%.*s\" is no address or network", STR_ARG(one));
+            return err_set(err, ERR_INVALID,
+                           "--web.user-header-from: \"%.*s\" is no address or network",
+                           STR_ARG(one));
         l->from_count++;
     }
-    return l->from_count > 0 ||
-           err_set(err, ERR_INVALID, "--web.user-header needs --web.user-header-from: whoever else sends the header is not believed");
+    return l->from_count > 0 || err_set(err, ERR_INVALID,
+                                        "--web.user-header needs --web.user-header-from: whoever "
+                                        "else sends the header is not believed");
 }
 
 /* A proxy that adds the header to one that came leaves both: neither counts. */

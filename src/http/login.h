@@ -17,8 +17,10 @@ struct http_login { /* all zero: there is no such proxy */
     size_t from_count;
 };
 /* `from`: addresses or networks, with commas. `header` is borrowed. ERR_INVALID: one cannot be read, or none is named. */
-MUST_CHECK bool http_login_init(struct http_login *l, struct str header, struct str from, struct err *err);
-struct str http_login_user(const struct http_login *l, const struct http_request *req); /* borrowed; empty: unknown, or
+MUST_CHECK bool http_login_init(struct http_login *l, struct str header, struct str from,
+                                struct err *err);
+struct str http_login_user(const struct http_login *l,
+                           const struct http_request *req); /* borrowed; empty: unknown, or
                                                                                             told twice */
 
 #endif

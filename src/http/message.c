@@ -8,7 +8,8 @@
 /* As Go's net/url since 1.26: a query with more pairs than this is an error as a whole. */
 static const size_t PARAMS_MAX = 10000;
 
-static const struct http_header *find(const struct http_header *headers, size_t count, struct str name)
+static const struct http_header *find(const struct http_header *headers, size_t count,
+                                      struct str name)
 {
     for (size_t i = 0; i < count; i++)
         if (headers[i].name.n == name.n && str_eq_nocase(headers[i].name, name))
@@ -49,7 +50,8 @@ void http_response_set_header(struct http_response *res, struct str name, struct
     http_response_header(res, name, value);
 }
 
-void http_response_text(struct http_response *res, int status, struct str content_type, struct str body)
+void http_response_text(struct http_response *res, int status, struct str content_type,
+                        struct str body)
 {
     res->status = status;
     http_response_set_header(res, STR("Content-Type"), content_type);
@@ -152,7 +154,8 @@ bool http_param_has(const struct http_params *ps, struct str name)
 static const struct {
     int status;
     struct str text;
-} status_texts[] = { /* Go's http.StatusText */
+} status_texts[] = {
+    /* Go's http.StatusText */
     { 100, STR_INIT("Continue") },
     { 101, STR_INIT("Switching Protocols") },
     { 102, STR_INIT("Processing") },

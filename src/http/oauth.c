@@ -13,7 +13,8 @@
 #include "json/reader.h"
 #include "json/writer.h"
 
-static const int64_t ASSERTION_LIFE_S = 600; /* as upstream: token endpoints refuse one that lives long */
+static const int64_t ASSERTION_LIFE_S =
+    600; /* as upstream: token endpoints refuse one that lives long */
 
 bool oauth_is_jwt(const struct http_oauth2_config *c)
 {
@@ -63,9 +64,11 @@ static struct str joined_scopes(struct arena *a, const struct http_oauth2_config
 }
 
 /* What both grants have; there is room for two more. */
-static struct form form_of(struct arena *a, const struct http_oauth2_config *c, struct str grant, struct str assertion)
+static struct form form_of(struct arena *a, const struct http_oauth2_config *c, struct str grant,
+                           struct str assertion)
 {
-    struct form f = { .arena = a, .v = arena_alloc_array(a, c->endpoint_params.n + 5, sizeof *f.v) };
+    struct form f = { .arena = a,
+                      .v = arena_alloc_array(a, c->endpoint_params.n + 5, sizeof *f.v) };
     form_set(&f, STR("grant_type"), grant);
     if (assertion.n)
         form_set(&f, STR("assertion"), assertion);
@@ -76,7 +79,8 @@ static struct form form_of(struct arena *a, const struct http_oauth2_config *c, 
     return f;
 }
 
-struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret, bool in_params)
+struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret,
+                             bool in_params)
 {
     struct form f = form_of(a, c, STR("client_credentials"), STR_EMPTY);
     if (in_params) {
@@ -87,7 +91,8 @@ struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c
     return form_encode(&f);
 }
 
-struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c, struct str secret)
+struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c,
+                               struct str secret)
 {
     struct buf id = { 0 }, pass = { 0 }, b = { 0 };
     http_query_escape(&id, c->client_id);
@@ -147,13 +152,15 @@ static bool has_claim(const struct http_oauth2_config *c, struct str name)
     return c->claims && c->claims->kind == YAML_MAPPING && yaml_get(c->claims, name) != NULL;
 }
 
-static void claim_str(struct json_writer *w, const struct http_oauth2_config *c, struct str name, struct str value)
+static void claim_str(struct json_writer *w, const struct http_oauth2_config *c, struct str name,
+                      struct str value)
 {
     if (value.n && !has_claim(c, name))
         jw_kv(w, name, value);
 }
 
-static void claim_time(struct json_writer *w, const struct http_oauth2_config *c, struct str name, int64_t unix_s)
+static void claim_time(struct json_writer *w, const struct http_oauth2_config *c, struct str name,
+                       int64_t unix_s)
 {
     if (has_claim(c, name))
         return;
@@ -161,8 +168,8 @@ static void claim_time(struct json_writer *w, const struct http_oauth2_config *c
 }
 
 /* The configured claims replace ours of the same name. */
-static void write_claims(struct buf *b, struct arena *a, const struct http_oauth2_config *c, struct wire_time now,
-                         struct str id)
+static void write_claims(struct buf *b, struct arena *a, const struct http_oauth2_config *c,
+                         struct wire_time now, struct str id)
 {
     struct json_writer w;
     json_writer_init(&w, b);
@@ -192,8 +199,8 @@ static const struct {
     { STR_INIT("RS512"), RSA_SHA512 },
 };
 
-bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem, enum rsa_hash hash,
-               struct str *jwt, struct err *err)
+bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem,
+               enum rsa_hash hash, struct str *jwt, struct err *err)
 {
     struct buf b = { 0 }, signature = { 0 };
     base64_encode(head, BASE64_URL_RAW, &b);
@@ -206,8 +213,8 @@ bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str k
     return ok;
 }
 
-bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem, struct wire_time now,
-                    struct str id, struct str *form, struct err *err)
+bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem,
+                    struct wire_time now, struct str id, struct str *form, struct err *err)
 {
     size_t alg = 0;
     for (size_t i = 0; i < ARRAY_LEN(algorithms); i++)
@@ -224,7 +231,8 @@ bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct 
     jw_object_end(&w);
     write_claims(&claims, a, c, now, id);
     struct str jwt;
-    if (!oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key_pem, algorithms[alg].hash, &jwt, err))
+    if (!oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key_pem,
+                   algorithms[alg].hash, &jwt, err))
         return false;
     struct form f = form_of(a, c, STR(HTTP_OAUTH2_GRANT_JWT), jwt);
     *form = form_encode(&f);
@@ -296,8 +304,8 @@ static bool fail_with(const struct answer *ans, int status, struct str body, str
             go_quote(&b, ans->uri);
         }
     } else {
-        buf_printf(&b, "oauth2: cannot fetch token: %d %.*s\nResponse: %.*s", status, STR_ARG(http_status_text(status)),
-                   STR_ARG(str_sub(body, 0, 512)));
+        buf_printf(&b, "oauth2: cannot fetch token: %d %.*s\nResponse: %.*s", status,
+                   STR_ARG(http_status_text(status)), STR_ARG(str_sub(body, 0, 512)));
     }
     err_set(err, ERR_IO, "%.*s", STR_ARG(buf_view(&b)));
     buf_deinit(&b);
@@ -313,8 +321,8 @@ static struct str type_name(struct str type)
     return type.n ? type : STR("Bearer");
 }
 
-bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body, struct oauth_token *token,
-                 struct err *err)
+bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
+                 struct oauth_token *token, struct err *err)
 {
     struct answer ans = { 0 };
     struct http_media_type media;
@@ -322,7 +330,8 @@ bool oauth_parse(struct arena *a, int status, struct str content_type, struct st
     bool ok = status >= 200 && status <= 299, read = true;
     if (!http_media_type_parse(a, content_type, &media, &why))
         media.type = STR_EMPTY;
-    if (str_eq(media.type, STR("application/x-www-form-urlencoded")) || str_eq(media.type, STR("text/plain")))
+    if (str_eq(media.type, STR("application/x-www-form-urlencoded")) ||
+        str_eq(media.type, STR("text/plain")))
         read_form(a, body, &ans);
     else
         read = read_json(a, body, &ans, &why);
@@ -334,7 +343,8 @@ bool oauth_parse(struct arena *a, int status, struct str content_type, struct st
         return err_set(err, ERR_IO, "oauth2: server response missing access_token");
     if (!http_header_value_valid(ans.access_token) || !http_header_value_valid(ans.token_type))
         return err_set(err, ERR_IO, "oauth2: server response has control characters in its token");
-    token->authorization = arena_printf(a, "%.*s %.*s", STR_ARG(type_name(ans.token_type)), STR_ARG(ans.access_token));
+    token->authorization =
+        arena_printf(a, "%.*s %.*s", STR_ARG(type_name(ans.token_type)), STR_ARG(ans.access_token));
     token->lifetime_ms = INT64_MAX;
     if (ans.expires_in_s > 0 && ans.expires_in_s < 1e12)
         token->lifetime_ms = (int64_t)(ans.expires_in_s * 1000);
@@ -350,8 +360,14 @@ static void add_text(struct buf *b, struct str s)
 struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, struct str secret)
 {
     struct buf b = { 0 }, hex = { 0 };
-    const struct str parts[] = { c->client_id,     secret,    c->client_certificate_key_id, c->grant_type,
-                                 c->signature_algorithm, c->iss, c->audience,                c->token_url };
+    const struct str parts[] = { c->client_id,
+                                 secret,
+                                 c->client_certificate_key_id,
+                                 c->grant_type,
+                                 c->signature_algorithm,
+                                 c->iss,
+                                 c->audience,
+                                 c->token_url };
     for (size_t i = 0; i < ARRAY_LEN(parts); i++)
         add_text(&b, parts[i]);
     for (size_t i = 0; i < c->scopes.n; i++)

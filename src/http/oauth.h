@@ -24,16 +24,19 @@ bool oauth_is_jwt(const struct http_oauth2_config *c);
 
 /* The form of client_credentials; with in_params client_id and client_secret are in it, otherwise they go into the
  * Authorization header (oauth_authorization). */
-struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret, bool in_params);
-struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c, struct str secret);
+struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret,
+                             bool in_params);
+struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c,
+                               struct str secret);
 
 /* The form with a signed assertion. `id` is the assertion's jti. Errors: the key. */
-MUST_CHECK bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem,
-                               struct wire_time now, struct str id, struct str *form, struct err *err);
+MUST_CHECK bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c,
+                               struct str key_pem, struct wire_time now, struct str id,
+                               struct str *form, struct err *err);
 
 /* A signed JWT of a header and claims, which are JSON. Errors: the key. */
-MUST_CHECK bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem, enum rsa_hash hash,
-                          struct str *jwt, struct err *err);
+MUST_CHECK bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem,
+                          enum rsa_hash hash, struct str *jwt, struct err *err);
 
 struct oauth_token {
     struct str authorization; /* "Bearer xyz", in the arena */

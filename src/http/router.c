@@ -75,7 +75,8 @@ static bool match(struct str pattern, struct str path, struct matching *m)
 
 static const struct http_route *row(struct http_routes routes, size_t i)
 {
-    return (const struct http_route *)(const void *)((const char *)routes.rows + i * routes.row_bytes);
+    return (const struct http_route *)(const void *)((const char *)routes.rows +
+                                                     i * routes.row_bytes);
 }
 
 static bool takes(const struct http_route *r, struct str method)
@@ -87,8 +88,8 @@ static bool takes(const struct http_route *r, struct str method)
     return false;
 }
 
-static const struct http_route *best(struct http_routes routes, struct str method, struct str path, struct matching *out,
-                                     struct buf *fixed)
+static const struct http_route *best(struct http_routes routes, struct str method, struct str path,
+                                     struct matching *out, struct buf *fixed)
 {
     const struct http_route *found = NULL;
     struct matching m = { .fixed = fixed };
@@ -160,8 +161,9 @@ static struct str allowed_methods(struct http_routes routes, struct str path, st
 }
 
 /* A redirect within the method's tree, if there is one. */
-static bool find_redirect(struct http_routes routes, struct str method, struct str path, struct arena *a,
-                          struct http_route_match *out, enum http_route_result *result)
+static bool find_redirect(struct http_routes routes, struct str method, struct str path,
+                          struct arena *a, struct http_route_match *out,
+                          enum http_route_result *result)
 {
     struct matching m = { 0 };
     struct str other = toggle_slash(a, path);
@@ -192,7 +194,8 @@ static struct str decoded(struct arena *a, struct str value)
     return text;
 }
 
-static bool find(struct http_routes routes, struct str method, struct str path, struct arena *a, struct http_route_match *m)
+static bool find(struct http_routes routes, struct str method, struct str path, struct arena *a,
+                 struct http_route_match *m)
 {
     struct matching found = { 0 };
     *m = (struct http_route_match){ .fixed = STR_EMPTY, .allowed = STR_EMPTY };
@@ -201,12 +204,13 @@ static bool find(struct http_routes routes, struct str method, struct str path, 
         return false;
     m->params_count = found.params_count;
     for (size_t i = 0; i < found.params_count; i++)
-        m->params[i] = (struct http_route_param){ found.params[i].name, decoded(a, found.params[i].value) };
+        m->params[i] =
+            (struct http_route_param){ found.params[i].name, decoded(a, found.params[i].value) };
     return true;
 }
 
-static enum http_route_result why_not(struct http_routes routes, struct str method, struct str path, struct arena *a,
-                                      struct http_route_match *m)
+static enum http_route_result why_not(struct http_routes routes, struct str method, struct str path,
+                                      struct arena *a, struct http_route_match *m)
 {
     m->allowed = allowed_methods(routes, path, a);
     if (m->allowed.n)
@@ -214,22 +218,24 @@ static enum http_route_result why_not(struct http_routes routes, struct str meth
     return HTTP_ROUTE_NOT_FOUND;
 }
 
-enum http_route_result http_route(struct http_routes routes, struct str method, struct str path, struct arena *a,
-                                  struct http_route_match *m)
+enum http_route_result http_route(struct http_routes routes, struct str method, struct str path,
+                                  struct arena *a, struct http_route_match *m)
 {
     enum http_route_result result;
     if (find(routes, method, path, a, m))
         return HTTP_ROUTE_FOUND;
-    if (has_method(routes, method) && !str_eq(path, STR("/")) && str_starts(path, STR("/")) && str_find_byte(path, '\0') == STR_NPOS &&
-        find_redirect(routes, method, path, a, m, &result))
+    if (has_method(routes, method) && !str_eq(path, STR("/")) && str_starts(path, STR("/")) &&
+        str_find_byte(path, '\0') == STR_NPOS && find_redirect(routes, method, path, a, m, &result))
         return result;
     return why_not(routes, method, path, a, m);
 }
 
-enum http_route_result http_route_exact(struct http_routes routes, struct str method, struct str path, struct arena *a,
+enum http_route_result http_route_exact(struct http_routes routes, struct str method,
+                                        struct str path, struct arena *a,
                                         struct http_route_match *m)
 {
-    return find(routes, method, path, a, m) ? HTTP_ROUTE_FOUND : why_not(routes, method, path, a, m);
+    return find(routes, method, path, a, m) ? HTTP_ROUTE_FOUND
+                                            : why_not(routes, method, path, a, m);
 }
 
 struct str http_route_param(const struct http_route_match *m, struct str name)
@@ -269,7 +275,8 @@ static void escape_html(struct buf *b, struct str s)
     }
 }
 
-void http_answer_redirect(struct http_response *res, const struct http_request *req, struct str location, int status)
+void http_answer_redirect(struct http_response *res, const struct http_request *req,
+                          struct str location, int status)
 {
     bool get = str_eq(req->method, STR("GET"));
     res->status = status;
@@ -286,7 +293,8 @@ void http_answer_redirect(struct http_response *res, const struct http_request *
     buf_c(&res->body, "</a>.\n\n");
 }
 
-void http_answer_moved(struct http_response *res, const struct http_request *req, struct str path, int status)
+void http_answer_moved(struct http_response *res, const struct http_request *req, struct str path,
+                       int status)
 {
     struct buf to = { 0 };
     while (str_starts(path, STR("//"))) /* would name a host */
@@ -297,8 +305,9 @@ void http_answer_moved(struct http_response *res, const struct http_request *req
     http_answer_redirect(res, req, arena_str_take(req->arena, &to), status);
 }
 
-void http_answer_unrouted(struct http_response *res, const struct http_request *req, enum http_route_result result,
-                          const struct http_route_match *m, struct str prefix)
+void http_answer_unrouted(struct http_response *res, const struct http_request *req,
+                          enum http_route_result result, const struct http_route_match *m,
+                          struct str prefix)
 {
     switch (result) {
     case HTTP_ROUTE_FOUND:
@@ -316,7 +325,8 @@ void http_answer_unrouted(struct http_response *res, const struct http_request *
         return;
     case HTTP_ROUTE_SLASH:
     case HTTP_ROUTE_FIXED:
-        http_answer_moved(res, req, arena_printf(req->arena, "%.*s%.*s", STR_ARG(prefix), STR_ARG(m->fixed)),
+        http_answer_moved(res, req,
+                          arena_printf(req->arena, "%.*s%.*s", STR_ARG(prefix), STR_ARG(m->fixed)),
                           str_eq(req->method, STR("GET")) ? 301 : 307);
         return;
     }

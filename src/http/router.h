@@ -32,7 +32,8 @@ struct http_routes {
 
 #define HTTP_ROUTE_PARAMS_MAX 8
 struct http_route_param {
-    struct str name, value; /* a slice of the pattern; decoded, in the arena or a slice of the path */
+    struct str name,
+        value; /* a slice of the pattern; decoded, in the arena or a slice of the path */
 };
 enum http_route_result {
     HTTP_ROUTE_FOUND,
@@ -49,23 +50,30 @@ struct http_route_match {
     struct str fixed;   /* HTTP_ROUTE_SLASH, HTTP_ROUTE_FIXED: the path to go to; in the arena */
     struct str allowed; /* HTTP_ROUTE_NO_METHOD, HTTP_ROUTE_OPTIONS: "GET, OPTIONS"; in the arena */
 };
-enum http_route_result http_route(struct http_routes routes, struct str method, struct str path, struct arena *a,
-                                  struct http_route_match *m);
+enum http_route_result http_route(struct http_routes routes, struct str method, struct str path,
+                                  struct arena *a, struct http_route_match *m);
 /* The same without redirects: FOUND, NOT_FOUND, NO_METHOD or OPTIONS. */
-enum http_route_result http_route_exact(struct http_routes routes, struct str method, struct str path, struct arena *a,
+enum http_route_result http_route_exact(struct http_routes routes, struct str method,
+                                        struct str path, struct arena *a,
                                         struct http_route_match *m);
-struct str http_route_param(const struct http_route_match *m, struct str name); /* empty if absent */
+struct str http_route_param(const struct http_route_match *m,
+                            struct str name); /* empty if absent */
 
 /* The answers that Go's net/http gives for them. */
-void http_answer_error(struct http_response *res, int status, struct str text); /* http.Error: text, newline, nosniff */
-void http_answer_not_found(struct http_response *res);                          /* 404 page not found */
-void http_answer_no_method(struct http_response *res, struct str allowed);      /* 405 Method Not Allowed */
+void http_answer_error(struct http_response *res, int status,
+                       struct str text);               /* http.Error: text, newline, nosniff */
+void http_answer_not_found(struct http_response *res); /* 404 page not found */
+void http_answer_no_method(struct http_response *res,
+                           struct str allowed); /* 405 Method Not Allowed */
 /* http.Redirect: Location, and for GET the little page. `location` must outlive the response. */
-void http_answer_redirect(struct http_response *res, const struct http_request *req, struct str location, int status);
+void http_answer_redirect(struct http_response *res, const struct http_request *req,
+                          struct str location, int status);
 /* To a plain path of this server, the query kept. */
-void http_answer_moved(struct http_response *res, const struct http_request *req, struct str path, int status);
+void http_answer_moved(struct http_response *res, const struct http_request *req, struct str path,
+                       int status);
 /* All of the above by result (not for HTTP_ROUTE_FOUND): 301 for GET, 307 for other methods, below `prefix`, the query kept. */
-void http_answer_unrouted(struct http_response *res, const struct http_request *req, enum http_route_result result,
-                          const struct http_route_match *m, struct str prefix);
+void http_answer_unrouted(struct http_response *res, const struct http_request *req,
+                          enum http_route_result result, const struct http_route_match *m,
+                          struct str prefix);
 
 #endif

@@ -30,7 +30,7 @@ static const char *const prefixes[SMTP_DONE + 1] = {
 };
 
 static const char *const auth_prefixes[] = {
-                                             /* with Go's %T, which Alertmanager prints */
+    /* with Go's %T, which Alertmanager prints */
     [SMTP_AUTH_NONE] = "find auth mechanism",
     [SMTP_AUTH_CRAM_MD5] = "*smtp.cramMD5Auth auth",
     [SMTP_AUTH_PLAIN] = "*smtp.plainAuth auth",
@@ -98,7 +98,8 @@ static bool clean(struct str s)
 }
 
 /* VERB<text>TAIL; it fails if the text could break out of its line. */
-static void command(struct smtp_dialogue *d, enum smtp_state next, const char *verb, struct str text, const char *tail)
+static void command(struct smtp_dialogue *d, enum smtp_state next, const char *verb,
+                    struct str text, const char *tail)
 {
     d->state = next;
     if (clean(text))
@@ -168,7 +169,8 @@ static void send_message(struct smtp_dialogue *d)
 
 static bool is_localhost(struct str host)
 {
-    return str_eq(host, STR("localhost")) || str_eq(host, STR("127.0.0.1")) || str_eq(host, STR("::1"));
+    return str_eq(host, STR("localhost")) || str_eq(host, STR("127.0.0.1")) ||
+           str_eq(host, STR("::1"));
 }
 
 static void add_reason(struct buf *b, struct str reason)
@@ -186,15 +188,16 @@ static enum smtp_auth choose(const struct smtp_dialogue *d, struct buf *why)
         if (str_eq(name, STR("CRAM-MD5"))) {
             if (j->auth_secret.n && !j->auth_secret_error.n)
                 return SMTP_AUTH_CRAM_MD5;
-            add_reason(why, j->auth_secret_error.n ? j->auth_secret_error
-                                                   : STR("missing secret for CRAM-MD5 auth mechanism"));
+            add_reason(why, j->auth_secret_error.n
+                                ? j->auth_secret_error
+                                : STR("missing secret for CRAM-MD5 auth mechanism"));
         } else if (str_eq(name, STR("PLAIN")) || str_eq(name, STR("LOGIN"))) {
             bool plain = name.p[0] == 'P';
             if (j->auth_password.n && !j->auth_password_error.n)
                 return plain ? SMTP_AUTH_PLAIN : SMTP_AUTH_LOGIN;
             add_reason(why, j->auth_password_error.n ? j->auth_password_error
-                            : plain                  ? STR("missing password for PLAIN auth mechanism")
-                                                     : STR("missing password for LOGIN auth mechanism"));
+                            : plain ? STR("missing password for PLAIN auth mechanism")
+                                    : STR("missing password for LOGIN auth mechanism"));
         } else {
             buf_printf(why, "%sunknown auth mechanism: %.*s", why->n ? "\n" : "", STR_ARG(name));
         }
@@ -313,7 +316,8 @@ static void after_hello(struct smtp_dialogue *d)
     buf_printf(&host, "%.*s:%.*s", STR_ARG(d->job->host), STR_ARG(d->job->port));
     go_quote(&quoted, buf_view(&host));
     d->result = (struct smtp_result){ .retry = true };
-    err_set(&d->result.err, ERR_IO, "'require_tls' is true (default) but %.*s does not advertise the STARTTLS extension",
+    err_set(&d->result.err, ERR_IO,
+            "'require_tls' is true (default) but %.*s does not advertise the STARTTLS extension",
             STR_ARG(buf_view(&quoted)));
     buf_deinit(&quoted);
     buf_deinit(&host);
@@ -374,7 +378,8 @@ static const struct {
 static void on_reply(struct smtp_dialogue *d)
 {
     for (size_t i = 0; i < ARRAY_LEN(replies); i++)
-        if (replies[i].state == d->state && d->reply_code >= replies[i].lowest && d->reply_code <= replies[i].highest) {
+        if (replies[i].state == d->state && d->reply_code >= replies[i].lowest &&
+            d->reply_code <= replies[i].highest) {
             replies[i].go_on(d);
             return;
         }

@@ -21,13 +21,13 @@ struct http_url {
     struct str opaque; /* the "x" of "mailto:x" */
     bool has_user, has_password;
     struct str user, password; /* decoded */
-    struct str host; /* decoded; includes the port and the brackets of an IPv6 address */
-    struct str path; /* decoded */
-    struct str raw_path; /* the original spelling, or empty if encoding `path` reproduces it */
-    bool omit_host; /* "scheme:/path" rather than "scheme:///path" */
-    bool force_query; /* the URL has a "?" and an empty query */
-    struct str raw_query; /* not decoded */
-    struct str fragment; /* decoded */
+    struct str host;           /* decoded; includes the port and the brackets of an IPv6 address */
+    struct str path;           /* decoded */
+    struct str raw_path;     /* the original spelling, or empty if encoding `path` reproduces it */
+    bool omit_host;          /* "scheme:/path" rather than "scheme:///path" */
+    bool force_query;        /* the URL has a "?" and an empty query */
+    struct str raw_query;    /* not decoded */
+    struct str fragment;     /* decoded */
     struct str raw_fragment; /* like raw_path */
 };
 

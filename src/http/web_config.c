@@ -35,8 +35,9 @@ static const struct str curves[] = {
 };
 
 /* Names are refused while the list is read, as upstream does. */
-static enum bind_result read_names(struct binding *b, const struct yaml_node *node, struct str_list *out,
-                                   const struct str *known, size_t known_count, const char *what)
+static enum bind_result read_names(struct binding *b, const struct yaml_node *node,
+                                   struct str_list *out, const struct str *known,
+                                   size_t known_count, const char *what)
 {
     enum bind_result r = bind_read_strs(b, node, out);
     for (size_t i = 0; r == BIND_OK && i < out->n; i++)
@@ -45,7 +46,8 @@ static enum bind_result read_names(struct binding *b, const struct yaml_node *no
     return r;
 }
 
-static enum bind_result cipher_suites_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result cipher_suites_read(struct binding *b, const struct yaml_node *node,
+                                           void *out)
 {
     return read_names(b, node, out, cipher_suites, ARRAY_LEN(cipher_suites), "cipher");
 }
@@ -84,37 +86,40 @@ static const struct bind_scalar curves_scalar = {
     .is_zero = names_is_zero,
 };
 
-#define VERSION_ROWS(low_, high_) \
-    BIND_ENUM(struct web_tls_config, min_version, "min_version", "Lowest TLS version.", http_tls_version_names, \
-              "unknown TLS version: ", .fallback = low_), \
-        BIND_ENUM(struct web_tls_config, max_version, "max_version", "Highest TLS version.", \
+#define VERSION_ROWS(low_, high_)                                                                  \
+    BIND_ENUM(struct web_tls_config, min_version, "min_version", "Lowest TLS version.",            \
+              http_tls_version_names, "unknown TLS version: ", .fallback = low_),                  \
+        BIND_ENUM(struct web_tls_config, max_version, "max_version", "Highest TLS version.",       \
                   http_tls_version_names, "unknown TLS version: ", .fallback = high_)
-#define TLS_ROWS \
-    BIND_STR(struct web_tls_config, cert, "cert", "Certificate (PEM)."), \
-        BIND_SECRET(struct web_tls_config, key, "key", "Key of the certificate (PEM)."), \
-        BIND_STR(struct web_tls_config, cert_file, "cert_file", \
-                 "File of the certificate; read again when it changes."), \
-        BIND_STR(struct web_tls_config, key_file, "key_file", "File of the key."), \
-        BIND_STR(struct web_tls_config, client_auth_type, "client_auth_type", \
-                 "NoClientCert, RequestClientCert, RequireAnyClientCert, VerifyClientCertIfGiven or " \
-                 "RequireAndVerifyClientCert."), \
-        BIND_STR(struct web_tls_config, client_ca, "client_ca", "CA of client certificates (PEM)."), \
-        BIND_STR(struct web_tls_config, client_ca_file, "client_ca_file", "File of that CA."), \
-        BIND_STRS(struct web_tls_config, client_allowed_sans, "client_allowed_sans", \
-                  "Names of which a client certificate must have one."), \
-        BIND_SCALAR(struct web_tls_config, cipher_suites, "cipher_suites", "Suites for TLS 1.2.", \
-                    &cipher_suites_scalar), \
-        BIND_BOOL(struct web_tls_config, prefer_server_cipher_suites, "prefer_server_cipher_suites", \
-                  "Whether the server's order of suites decides.", .fallback = "true"), \
-        BIND_SCALAR(struct web_tls_config, curve_preferences, "curve_preferences", "Elliptic curves, best first.", \
-                    &curves_scalar)
+#define TLS_ROWS                                                                                   \
+    BIND_STR(struct web_tls_config, cert, "cert", "Certificate (PEM)."),                           \
+        BIND_SECRET(struct web_tls_config, key, "key", "Key of the certificate (PEM)."),           \
+        BIND_STR(struct web_tls_config, cert_file, "cert_file",                                    \
+                 "File of the certificate; read again when it changes."),                          \
+        BIND_STR(struct web_tls_config, key_file, "key_file", "File of the key."),                 \
+        BIND_STR(                                                                                  \
+            struct web_tls_config, client_auth_type, "client_auth_type",                           \
+            "NoClientCert, RequestClientCert, RequireAnyClientCert, VerifyClientCertIfGiven or "   \
+            "RequireAndVerifyClientCert."),                                                        \
+        BIND_STR(struct web_tls_config, client_ca, "client_ca",                                    \
+                 "CA of client certificates (PEM)."),                                              \
+        BIND_STR(struct web_tls_config, client_ca_file, "client_ca_file", "File of that CA."),     \
+        BIND_STRS(struct web_tls_config, client_allowed_sans, "client_allowed_sans",               \
+                  "Names of which a client certificate must have one."),                           \
+        BIND_SCALAR(struct web_tls_config, cipher_suites, "cipher_suites", "Suites for TLS 1.2.",  \
+                    &cipher_suites_scalar),                                                        \
+        BIND_BOOL(struct web_tls_config, prefer_server_cipher_suites,                              \
+                  "prefer_server_cipher_suites", "Whether the server's order of suites decides.",  \
+                  .fallback = "true"),                                                             \
+        BIND_SCALAR(struct web_tls_config, curve_preferences, "curve_preferences",                 \
+                    "Elliptic curves, best first.", &curves_scalar)
 
 static const struct bind web_tls_fields[] = { TLS_ROWS, VERSION_ROWS("TLS12", "TLS13") };
 static const struct bind cluster_tls_fields[] = { TLS_ROWS, VERSION_ROWS(NULL, NULL) };
 static const struct bind_type web_tls_bind =
     BIND_TYPE("web.TLSConfig", struct web_tls_config, web_tls_fields, .title = "tls_server_config");
-static const struct bind_type cluster_server_bind =
-    BIND_TYPE("web.TLSConfig", struct web_tls_config, cluster_tls_fields, .title = "tls_server_config");
+static const struct bind_type cluster_server_bind = BIND_TYPE(
+    "web.TLSConfig", struct web_tls_config, cluster_tls_fields, .title = "tls_server_config");
 
 static bool client_auth_of(struct web_tls_config *c, struct err *err)
 {
@@ -138,19 +143,21 @@ static bool client_auth_of(struct web_tls_config *c, struct err *err)
     return err_set(err, ERR_INVALID, "Invalid ClientAuth: %.*s", STR_ARG(c->client_auth_type));
 }
 
-static bool one_form(struct str text, const char *name, struct str file, const char *file_name, struct err *err)
+static bool one_form(struct str text, const char *name, struct str file, const char *file_name,
+                     struct err *err)
 {
     if (text.n == 0 && file.n == 0)
         return err_set(err, ERR_INVALID, "missing one of %s or %s", name, file_name);
     if (text.n && file.n)
-        return err_set(err, ERR_INVALID, "only one of %s and %s must be configured", name, file_name);
+        return err_set(err, ERR_INVALID, "only one of %s and %s must be configured", name,
+                       file_name);
     return true;
 }
 
 static bool tls_is_configured(const struct web_tls_config *c)
 {
-    return c->cert.n || c->cert_file.n || c->key.n || c->key_file.n || c->client_auth_type.n || c->client_ca.n ||
-           c->client_ca_file.n;
+    return c->cert.n || c->cert_file.n || c->key.n || c->key_file.n || c->client_auth_type.n ||
+           c->client_ca.n || c->client_ca_file.n;
 }
 
 static bool tls_check(struct web_tls_config *c, struct err *err)
@@ -160,13 +167,17 @@ static bool tls_check(struct web_tls_config *c, struct err *err)
         return false;
     bool ca = c->client_ca.n || c->client_ca_file.n;
     if (c->client_ca.n && c->client_ca_file.n)
-        return err_set(err, ERR_INVALID, "only one of client_ca and client_ca_file must be configured");
+        return err_set(err, ERR_INVALID,
+                       "only one of client_ca and client_ca_file must be configured");
     if (ca && c->client_auth == WEB_CLIENT_AUTH_NONE)
-        return err_set(err, ERR_INVALID, "client CA's have been configured without a Client Auth Policy");
+        return err_set(err, ERR_INVALID,
+                       "client CA's have been configured without a Client Auth Policy");
     if (c->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY && !ca)
-        return err_set(err, ERR_INVALID, "Client Auth Policy %.*s needs a client CA", STR_ARG(c->client_auth_type));
+        return err_set(err, ERR_INVALID, "Client Auth Policy %.*s needs a client CA",
+                       STR_ARG(c->client_auth_type));
     if (c->min_version && c->max_version && c->max_version < c->min_version)
-        return err_set(err, ERR_INVALID, "max_version must be greater than or equal to min_version");
+        return err_set(err, ERR_INVALID,
+                       "max_version must be greater than or equal to min_version");
     return true;
 }
 
@@ -184,11 +195,12 @@ static const struct bind web_http_fields[] = {
               .inactive = "accepted, but HTTP/2 is not served"),
     BIND_STR_MAP(struct web_http_config, headers, "headers", "Headers of all responses."),
 };
-static const struct bind_type web_http_bind =
-    BIND_TYPE("web.HTTPConfig", struct web_http_config, web_http_fields, .title = "http_server_config");
+static const struct bind_type web_http_bind = BIND_TYPE(
+    "web.HTTPConfig", struct web_http_config, web_http_fields, .title = "http_server_config");
 
 static const struct bind rate_fields[] = {
-    BIND_GO_NS(struct web_rate_limit, interval_ns, "interval", "Time between requests; 0: no limit."),
+    BIND_GO_NS(struct web_rate_limit, interval_ns, "interval",
+               "Time between requests; 0: no limit."),
     BIND_I64(struct web_rate_limit, burst, "burst", "Requests that may come at once."),
 };
 static const struct bind_type rate_bind =
@@ -196,10 +208,13 @@ static const struct bind_type rate_bind =
 
 static const struct bind web_fields[] = {
     BIND_OBJECT(struct web_config, tls, "tls_server_config", "TLS of the server.", &web_tls_bind),
-    BIND_OBJECT(struct web_config, http, "http_server_config", "HTTP of the server.", &web_http_bind),
-    BIND_OBJECT(struct web_config, rate_limit, "rate_limit", "Limit of the rate of requests.", &rate_bind),
-    BIND_STR_MAP(struct web_config, users, "basic_auth_users", "Users and the bcrypt hashes of their passwords.",
-                 .secret = true, .go_type = "map[string]config.Secret"),
+    BIND_OBJECT(struct web_config, http, "http_server_config", "HTTP of the server.",
+                &web_http_bind),
+    BIND_OBJECT(struct web_config, rate_limit, "rate_limit", "Limit of the rate of requests.",
+                &rate_bind),
+    BIND_STR_MAP(struct web_config, users, "basic_auth_users",
+                 "Users and the bcrypt hashes of their passwords.", .secret = true,
+                 .go_type = "map[string]config.Secret"),
 };
 const struct bind_type web_config_bind =
     BIND_TYPE("web.Config", struct web_config, web_fields, .title = "web configuration file");
@@ -224,14 +239,17 @@ static bool headers_check(const struct str_map *headers, struct err *err)
         while (k < ARRAY_LEN(known) && !str_eq(known[k].name, name))
             k++;
         if (k == ARRAY_LEN(known))
-            return err_set(err, ERR_INVALID, "HTTP header %s can not be configured", bind_quote(name).text);
+            return err_set(err, ERR_INVALID, "HTTP header %s can not be configured",
+                           bind_quote(name).text);
         const struct str *values = known[k].values;
-        if (values[0].n == 0 || str_eq(values[0], value) || (values[1].n && str_eq(values[1], value)))
+        if (values[0].n == 0 || str_eq(values[0], value) ||
+            (values[1].n && str_eq(values[1], value)))
             continue;
-        return err_set(err, ERR_INVALID,
-                       "invalid value for %.*s. Expected one of: [\"%.*s\"%s%.*s%s], but got: \"%.*s\"",
-                       STR_ARG(name), STR_ARG(values[0]), values[1].n ? " \"" : "", STR_ARG(values[1]),
-                       values[1].n ? "\"" : "", STR_ARG(value));
+        return err_set(
+            err, ERR_INVALID,
+            "invalid value for %.*s. Expected one of: [\"%.*s\"%s%.*s%s], but got: \"%.*s\"",
+            STR_ARG(name), STR_ARG(values[0]), values[1].n ? " \"" : "", STR_ARG(values[1]),
+            values[1].n ? "\"" : "", STR_ARG(value));
     }
     return true;
 }
@@ -245,21 +263,26 @@ static bool hash_check(struct str hash, struct err *err)
 {
     int64_t cost;
     if (hash.n < BCRYPT_BYTES_MIN)
-        return err_set(err, ERR_INVALID, "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
-    if (hash.p[0] != '$')
         return err_set(err, ERR_INVALID,
-                       "crypto/bcrypt: bcrypt hashes must start with '$', but hashedSecret started with '%c'",
-                       hash.p[0]);
+                       "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
+    if (hash.p[0] != '$')
+        return err_set(
+            err, ERR_INVALID,
+            "crypto/bcrypt: bcrypt hashes must start with '$', but hashedSecret started with '%c'",
+            hash.p[0]);
     if (hash.p[1] > '2')
         return err_set(err, ERR_INVALID,
-                       "crypto/bcrypt: bcrypt algorithm version '%c' requested is newer than current version '2'",
+                       "crypto/bcrypt: bcrypt algorithm version '%c' requested is newer than "
+                       "current version '2'",
                        hash.p[1]);
     struct str digits = str_sub(hash, hash.p[2] == '$' ? 3 : 4, 2);
     if (!num_parse_i64(digits, 10, &cost))
-        return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: invalid syntax", bind_quote(digits).text);
+        return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: invalid syntax",
+                       bind_quote(digits).text);
     if (cost < BCRYPT_COST_MIN || cost > BCRYPT_COST_MAX)
-        return err_set(err, ERR_INVALID, "crypto/bcrypt: cost %lld is outside allowed range (%d,%d)",
-                       (long long)cost, BCRYPT_COST_MIN, BCRYPT_COST_MAX);
+        return err_set(err, ERR_INVALID,
+                       "crypto/bcrypt: cost %lld is outside allowed range (%d,%d)", (long long)cost,
+                       BCRYPT_COST_MIN, BCRYPT_COST_MAX);
     return true;
 }
 
@@ -274,12 +297,14 @@ static bool users_check(const struct str_map *users, struct err *err)
 /* ---- Files ---- */
 
 /* Strings are borrowed from the document, which is given up here: everything moves into the caller's arena. */
-static bool parse_file(struct arena *a, struct str text, struct notices *notices, const struct bind_type *type,
-                       void *out, const struct yaml_node **root, struct yaml_doc *doc, struct err *err)
+static bool parse_file(struct arena *a, struct str text, struct notices *notices,
+                       const struct bind_type *type, void *out, const struct yaml_node **root,
+                       struct yaml_doc *doc, struct err *err)
 {
     struct binding b = { .arena = a, .notices = notices };
     if (text.n > WEB_CONFIG_BYTES_MAX)
-        return err_set(err, ERR_LIMIT, "web configuration is larger than %d bytes", WEB_CONFIG_BYTES_MAX);
+        return err_set(err, ERR_LIMIT, "web configuration is larger than %d bytes",
+                       WEB_CONFIG_BYTES_MAX);
     if (!yaml_parse(doc, text, err))
         return false;
     *root = doc->root;
@@ -310,8 +335,10 @@ static void keep_map(struct arena *a, struct str_map *m)
 
 static void keep_tls(struct arena *a, struct web_tls_config *c)
 {
-    struct str *texts[] = { &c->cert,      &c->key,           &c->cert_file, &c->key_file, &c->client_auth_type,
-                            &c->client_ca, &c->client_ca_file };
+    struct str *texts[] = {
+        &c->cert,      &c->key,           &c->cert_file, &c->key_file, &c->client_auth_type,
+        &c->client_ca, &c->client_ca_file
+    };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         keep(a, texts[i]);
     keep_list(a, &c->client_allowed_sans);
@@ -344,13 +371,13 @@ struct cluster_file {
     struct http_tls_config *client;
 };
 static const struct bind cluster_fields[] = {
-    BIND_POINTER(struct cluster_file, server, "tls_server_config", "TLS toward members that connect here.",
-                 &cluster_server_bind),
-    BIND_POINTER(struct cluster_file, client, "tls_client_config", "TLS toward members that this one connects to.",
-                 &http_tls_config_bind),
+    BIND_POINTER(struct cluster_file, server, "tls_server_config",
+                 "TLS toward members that connect here.", &cluster_server_bind),
+    BIND_POINTER(struct cluster_file, client, "tls_client_config",
+                 "TLS toward members that this one connects to.", &http_tls_config_bind),
 };
-const struct bind_type cluster_tls_config_bind =
-    BIND_TYPE("cluster.TLSTransportConfig", struct cluster_file, cluster_fields, .title = "cluster TLS file");
+const struct bind_type cluster_tls_config_bind = BIND_TYPE(
+    "cluster.TLSTransportConfig", struct cluster_file, cluster_fields, .title = "cluster TLS file");
 
 static void keep_client(struct arena *a, struct http_tls_config *c)
 {
@@ -365,17 +392,20 @@ static bool cluster_check(const struct cluster_file *f, const struct yaml_node *
 {
     const struct yaml_node *client = yaml_get(root, STR("tls_client_config"));
     if (!f->server)
-        return err_set(err, ERR_INVALID, "missing 'tls_server_config' entry in the TLS configuration");
+        return err_set(err, ERR_INVALID,
+                       "missing 'tls_server_config' entry in the TLS configuration");
     if (client && bind_is_null(client))
-        return err_set(err, ERR_INVALID, "missing 'tls_client_config' entry in the TLS configuration");
+        return err_set(err, ERR_INVALID,
+                       "missing 'tls_client_config' entry in the TLS configuration");
     out->server = *f->server;
     if (f->client)
         out->client = *f->client;
     return tls_check(&out->server, err);
 }
 
-bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
-                              struct cluster_tls_config *out, struct err *err)
+bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
+                              struct notices *notices, struct cluster_tls_config *out,
+                              struct err *err)
 {
     struct yaml_doc doc = { 0 };
     const struct yaml_node *root = NULL;

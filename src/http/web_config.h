@@ -19,11 +19,11 @@
 #define WEB_CONFIG_BYTES_MAX (1024 * 1024)
 
 enum web_client_auth { /* Go's tls.ClientAuthType */
-    WEB_CLIENT_AUTH_NONE,
-    WEB_CLIENT_AUTH_REQUEST,
-    WEB_CLIENT_AUTH_REQUIRE_ANY,
-    WEB_CLIENT_AUTH_VERIFY_IF_GIVEN,
-    WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY,
+                       WEB_CLIENT_AUTH_NONE,
+                       WEB_CLIENT_AUTH_REQUEST,
+                       WEB_CLIENT_AUTH_REQUIRE_ANY,
+                       WEB_CLIENT_AUTH_VERIFY_IF_GIVEN,
+                       WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY,
 };
 
 struct web_tls_config {
@@ -54,15 +54,16 @@ struct web_config {
 };
 /* The file's text; `base` is its directory. *out lives in the arena. Empty text: everything off. Errors are those of
  * exporter-toolkit. */
-MUST_CHECK bool web_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
-                                 struct web_config *out, struct err *err);
+MUST_CHECK bool web_config_parse(struct arena *a, struct str text, struct str base,
+                                 struct notices *notices, struct web_config *out, struct err *err);
 
 struct cluster_tls_config {
     struct web_tls_config server;
     struct http_tls_config client;
 };
-MUST_CHECK bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
-                                         struct cluster_tls_config *out, struct err *err);
+MUST_CHECK bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
+                                         struct notices *notices, struct cluster_tls_config *out,
+                                         struct err *err);
 
 extern const struct bind_type web_config_bind;
 extern const struct bind_type cluster_tls_config_bind;

@@ -55,7 +55,8 @@ struct inhibitor {
 };
 
 const struct metric_desc inhibit_metrics[] = {
-    METRIC(GAUGE, struct inhibit_stats, rules, "alertmanager_inhibition_rules", "Entries of inhibit_rules in the active configuration."),
+    METRIC(GAUGE, struct inhibit_stats, rules, "alertmanager_inhibition_rules",
+           "Entries of inhibit_rules in the active configuration."),
 };
 const size_t inhibit_metrics_count = ARRAY_LEN(inhibit_metrics);
 
@@ -106,7 +107,8 @@ static struct memo *memo_new(struct inhibitor *in, struct alert_slot *s)
         const struct inhibit_rule *r = in->rules[i].rule;
         bool source = matchers_match(&r->source, ls), target = matchers_match(&r->target, ls);
         if (source || target)
-            in->scratch[n++] = (struct place){ .rule = u32_from_size(i), .source = source, .target = target };
+            in->scratch[n++] =
+                (struct place){ .rule = u32_from_size(i), .source = source, .target = target };
     }
     if (n == 0)
         return NULL;
@@ -200,7 +202,8 @@ struct inhibit_rule inhibit_rule_of(const struct inhibit_rule_config *c)
     return (struct inhibit_rule){ c->name, c->source, c->target, c->equal.v, c->equal.n };
 }
 
-struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count, struct alert_store *alerts)
+struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
+                                struct alert_store *alerts)
 {
     struct inhibitor *in = MEM_NEW(struct inhibitor);
     in->alerts = alerts;
@@ -243,7 +246,7 @@ void inhibitor_free(struct inhibitor *in)
 static void spot_offer(struct spot *spot, const struct place *p, struct alert_slot *s)
 {
     if (spot->source && wire_time_cmp(spot->source->ends_at, s->ends_at) > 0)
-        return; /* the one that is named lasts longer */
+        return;        /* the one that is named lasts longer */
     ASSERT(p->cached); /* I2 */
     spot->source = s;
     spot->source_is_target = p->target;
@@ -265,7 +268,8 @@ void inhibitor_put(struct inhibitor *in, struct alert_slot *s)
 }
 
 /* Where it is muted; NULL: nowhere. */
-static const struct place *muting_place(struct inhibitor *in, struct wire_time now, struct alert_slot *s)
+static const struct place *muting_place(struct inhibitor *in, struct wire_time now,
+                                        struct alert_slot *s)
 {
     const struct memo *m = memo_of(in, s);
     for (size_t i = 0; m && i < m->n; i++) {
@@ -273,7 +277,8 @@ static const struct place *muting_place(struct inhibitor *in, struct wire_time n
         const struct spot *spot = p->spot;
         if (!p->target || !spot->source || alert_slot_state(spot->source, now) == ALERT_RESOLVED)
             continue;
-        if (alert_slot_state(spot->source, now) == ALERT_HELD && wire_time_cmp(s->value->starts_at, spot->source->ends_at) > 0)
+        if (alert_slot_state(spot->source, now) == ALERT_HELD &&
+            wire_time_cmp(s->value->starts_at, spot->source->ends_at) > 0)
             continue; /* what may be over goes on muting what it did, but nothing new */
         if (p->source && spot->source_is_target)
             continue; /* both sides of both alerts match: neither inhibits the other */
@@ -284,7 +289,8 @@ static const struct place *muting_place(struct inhibitor *in, struct wire_time n
     return NULL;
 }
 
-bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s, fingerprint *by)
+bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
+                     fingerprint *by)
 {
     const struct place *p = muting_place(in, now, s);
     if (p)
@@ -292,7 +298,8 @@ bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_sl
     return p != NULL;
 }
 
-const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now, struct alert_slot *s)
+const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
+                                          struct alert_slot *s)
 {
     const struct place *p = muting_place(in, now, s);
     return p ? in->rules[p->rule].rule : NULL;

@@ -36,7 +36,8 @@ extern const struct metric_desc inhibit_metrics[];
 extern const size_t inhibit_metrics_count;
 
 struct inhibitor;
-struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count, struct alert_store *alerts);
+struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
+                                struct alert_store *alerts);
 void inhibitor_free(struct inhibitor *in);
 /* The same in slices, beside a new inhibitor over the same alerts, which may take over alerts meanwhile: forgets at most
  * alerts_max of them; true while there are more. With the last one it is freed. The rules may be gone by then. */
@@ -45,9 +46,11 @@ bool inhibitor_retire(struct inhibitor *in, size_t alerts_max);
 /* An alert was received (new, changed or re-sent). */
 void inhibitor_put(struct inhibitor *in, struct alert_slot *s);
 /* Is it muted at `now`? *by is then the fingerprint of the source. */
-bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s, fingerprint *by);
+bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
+                     fingerprint *by);
 /* The rule by which `by` mutes it; NULL: it does not. Borrowed from the configuration. */
-const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now, struct alert_slot *s);
+const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
+                                          struct alert_slot *s);
 /* Drops sources that ended (every 15 minutes). A few microseconds per source. */
 void inhibitor_gc(struct inhibitor *in, struct wire_time now);
 

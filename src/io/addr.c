@@ -70,8 +70,8 @@ bool addr_parse(struct addr *a, struct str s)
     const char *why;
     uint64_t n;
     struct addr r = { 0 };
-    if (!host_port_split(s, &host, &port, &why) || !ip_parse(host, &r.ip) || port.n == 0 || !ascii_is_digit(port.p[0]) ||
-        !num_parse_u64(port, 10, &n) || n > 65535)
+    if (!host_port_split(s, &host, &port, &why) || !ip_parse(host, &r.ip) || port.n == 0 ||
+        !ascii_is_digit(port.p[0]) || !num_parse_u64(port, 10, &n) || n > 65535)
         return false;
     r.ip = ip_unmap(&r.ip);
     r.port = (uint16_t)n;

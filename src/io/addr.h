@@ -20,7 +20,8 @@ struct addr {
 #define ADDR_TEXT_MAX 80
 
 struct sockaddr;
-unsigned addr_to_sockaddr(const struct addr *a, void *storage); /* a sockaddr_storage; returns its length */
+unsigned addr_to_sockaddr(const struct addr *a,
+                          void *storage); /* a sockaddr_storage; returns its length */
 bool addr_from_sockaddr(struct addr *a, const struct sockaddr *sa);
 bool addr_eq(const struct addr *a, const struct addr *b);
 void addr_write(struct buf *b, const struct addr *a); /* "1.2.3.4:80", "[::1]:80" */

@@ -38,13 +38,16 @@ static bool is_near(int64_t a_ms, int64_t b_ms)
 }
 
 /* The time by such a clock where it differs from `own`, and may be taken; else `own`. */
-static struct wire_time instead_of(struct wire_time own, struct wire_time machine, int64_t at_zero_ms)
+static struct wire_time instead_of(struct wire_time own, struct wire_time machine,
+                                   int64_t at_zero_ms)
 {
     if (at_zero_ms == CLOCK_UNKNOWN)
         return own;
     struct wire_time t = wire_time_add_ns(wire_time_from_ms(at_zero_ms), clock_mono_ns());
     wall_ms ms = wire_time_to_ms(t);
-    return is_near(ms, wire_time_to_ms(own)) || ms - wire_time_to_ms(machine) > CLOCK_AHEAD_MS_MAX ? own : t;
+    return is_near(ms, wire_time_to_ms(own)) || ms - wire_time_to_ms(machine) > CLOCK_AHEAD_MS_MAX
+               ? own
+               : t;
 }
 
 struct wire_time clock_wall(void)
@@ -70,7 +73,8 @@ void clock_agree(int64_t wall_at_zero_ms)
 
 int64_t clock_off_ms(void)
 {
-    struct wire_time machine = clock_machine(), wall = instead_of(machine, machine, kept_at_zero_ms);
+    struct wire_time machine = clock_machine(),
+                     wall = instead_of(machine, machine, kept_at_zero_ms);
     return wire_time_to_ms(instead_of(wall, machine, agreed_at_zero_ms)) - wire_time_to_ms(wall);
 }
 

@@ -8,9 +8,10 @@
 
 #include <stdint.h>
 
-mono_ms clock_mono(void);            /* CLOCK_MONOTONIC */
+mono_ms clock_mono(void); /* CLOCK_MONOTONIC */
 int64_t clock_mono_ns(void);
-struct wire_time clock_machine(void); /* CLOCK_REALTIME, whole nanoseconds: for the log, and to compare with other replicas */
+struct wire_time clock_machine(
+    void); /* CLOCK_REALTIME, whole nanoseconds: for the log, and to compare with other replicas */
 /* What samples and rules go by: clock_machine(), unless that has jumped by CLOCK_DIFFERS_MS or more from a time that most replicas
  * still have. Then it runs on as if it had not. So they can undo a jump, but never set a time that this machine did not have. */
 struct wire_time clock_wall(void);
@@ -28,6 +29,6 @@ int64_t clock_off_ms(void); /* clock_agreed() - clock_wall() */
 /* The wall time that they agree on when clock_mono() is 0; CLOCK_UNKNOWN: none. Thread: one. */
 #define CLOCK_UNKNOWN INT64_MIN
 void clock_agree(int64_t wall_at_zero_ms);
-void clock_install_log(void);        /* from now on log lines carry the time */
+void clock_install_log(void); /* from now on log lines carry the time */
 
 #endif

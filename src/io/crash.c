@@ -36,7 +36,8 @@ static void on_crash(int signo, siginfo_t *info, void *context)
 
 void crash_watch(void (*last_word)(void *arg), void *arg)
 {
-    const struct sigaction action = { .sa_sigaction = on_crash, .sa_flags = SA_SIGINFO | SA_ONSTACK };
+    const struct sigaction action = { .sa_sigaction = on_crash,
+                                      .sa_flags = SA_SIGINFO | SA_ONSTACK };
     watch.last_word = last_word;
     watch.arg = arg;
     for (size_t i = 0; i < ARRAY_LEN(fatal); i++)

@@ -14,7 +14,7 @@
 #include <sys/queue.h>
 #include <uv.h>
 
-struct request { /* what libuv holds */
+struct request {         /* what libuv holds */
     uv_getaddrinfo_t uv; /* first */
     struct dns *dns;
     struct dns_lookup *lookup; /* NULL: nobody waits any more */
@@ -136,7 +136,8 @@ static void resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *list)
 
 static void start_waiting(struct dns *d)
 {
-    for (struct dns_lookup *l; (l = TAILQ_FIRST(&d->queue)) != NULL && d->running < DNS_RUNNING_MAX;) {
+    for (struct dns_lookup *l;
+         (l = TAILQ_FIRST(&d->queue)) != NULL && d->running < DNS_RUNNING_MAX;) {
         unqueue(l);
         struct request *r = MEM_NEW(struct request);
         const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_ADDRCONFIG };
@@ -170,7 +171,8 @@ static void on_deadline(void *arg)
 }
 
 struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
-                               void (*done)(void *arg, const struct addr *addrs, size_t count, const struct err *err),
+                               void (*done)(void *arg, const struct addr *addrs, size_t count,
+                                            const struct err *err),
                                void *arg)
 {
     struct dns_lookup *l = MEM_NEW(struct dns_lookup);
@@ -192,7 +194,8 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
     }
     bool nul = host.n && memchr(host.p, 0, host.n) != NULL;
     if (host.n == 0 || host.n > 253 || nul) {
-        err_set(&l->err, ERR_NOT_FOUND, "lookup %.*s: no such host", STR_ARG(str_sub(host, 0, 253)));
+        err_set(&l->err, ERR_NOT_FOUND, "lookup %.*s: no such host",
+                STR_ARG(str_sub(host, 0, 253)));
         loop_timer_in(d->loop, &l->later, 0);
         return l;
     }

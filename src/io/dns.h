@@ -15,8 +15,8 @@
 
 #include <stddef.h>
 
-#define DNS_RUNNING_MAX 2
-#define DNS_WAITING_MAX 1024
+#define DNS_RUNNING_MAX   2
+#define DNS_WAITING_MAX   1024
 #define DNS_ADDRESSES_MAX 256
 
 struct dns;
@@ -27,7 +27,8 @@ struct dns_lookup; /* a handle to cancel */
 /* `done` gets the addresses with `port` filled in, or err ("lookup nope.example: no such host"). It is never called
  * from within, and exactly once unless cancelled. An IP literal is answered without the resolver. */
 struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
-                               void (*done)(void *arg, const struct addr *addrs, size_t count, const struct err *err),
+                               void (*done)(void *arg, const struct addr *addrs, size_t count,
+                                            const struct err *err),
                                void *arg);
 void dns_cancel(struct dns_lookup *l); /* before done */
 

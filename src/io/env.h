@@ -4,6 +4,7 @@
 
 #include "base/str.h"
 
-struct str env_get(const char *name); /* empty, with p NULL, if it is not set; lives as long as the process */
+struct str env_get(
+    const char *name); /* empty, with p NULL, if it is not set; lives as long as the process */
 
 #endif

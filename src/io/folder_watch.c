@@ -26,8 +26,8 @@ static void on_close(uv_handle_t *handle)
     mem_free(handle);
 }
 
-struct folder_watch *folder_watch_new(struct loop *l, struct str folder, void (*changed)(void *arg), void *arg,
-                                      struct err *err)
+struct folder_watch *folder_watch_new(struct loop *l, struct str folder, void (*changed)(void *arg),
+                                      void *arg, struct err *err)
 {
     struct folder_watch *w = MEM_NEW(struct folder_watch);
     w->loop = l;

@@ -42,7 +42,8 @@ static bool name_of(struct name *out, struct str path, const char *verb, struct 
     return true;
 }
 
-static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                       struct err *err)
 {
     (void)fs;
     struct name name;
@@ -66,7 +67,9 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
     do
         fd = open(name.z, mode, 0666);
     while (fd < 0 && errno == EINTR);
-    if (fd < 0 && errno == EACCES && flags == (FS_WRITE | FS_CREATE | FS_APPEND)) /* a log outside of the sandbox, if there is one */
+    if (fd < 0 && errno == EACCES &&
+        flags ==
+            (FS_WRITE | FS_CREATE | FS_APPEND)) /* a log outside of the sandbox, if there is one */
         fd = porter_open(name.z);
     if (fd < 0)
         return err_errno(err, errno, "open %s", name.z);
@@ -86,13 +89,16 @@ static void posix_close(struct fs *fs, struct fs_file *f)
     mem_free(f);
 }
 
-static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
+                       size_t *got, struct err *err)
 {
     (void)fs;
     size_t done = 0;
     while (done < n) {
         ssize_t r = pread(f->fd, (char *)p + done, n - done, (off_t)(at + done));
-        if (r < 0 && errno == ESPIPE) /* a pipe, as --config.file=/dev/stdin may be: read once, from front to back */
+        if (r < 0 &&
+            errno ==
+                ESPIPE) /* a pipe, as --config.file=/dev/stdin may be: read once, from front to back */
             r = read(f->fd, (char *)p + done, n - done);
         if (r < 0 && errno == EINTR)
             continue;
@@ -106,13 +112,15 @@ static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, s
     return true;
 }
 
-static bool posix_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static bool posix_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                        struct err *err)
 {
     (void)fs;
     size_t done = 0;
     while (done < n) {
         const char *from = (const char *)p + done;
-        ssize_t r = f->append ? write(f->fd, from, n - done) : pwrite(f->fd, from, n - done, (off_t)(at + done));
+        ssize_t r = f->append ? write(f->fd, from, n - done)
+                              : pwrite(f->fd, from, n - done, (off_t)(at + done));
         if (r < 0 && errno == EINTR)
             continue;
         if (r < 0)
@@ -182,7 +190,8 @@ static void posix_unmap(struct fs *fs, struct fs_map *m)
 static void posix_forget(struct fs *fs, const struct fs_map *m, size_t from, size_t n)
 {
     (void)fs;
-    size_t page = (size_t)sysconf(_SC_PAGESIZE), first = (from + page - 1) / page * page, end = (from + n) / page * page;
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), first = (from + page - 1) / page * page,
+           end = (from + n) / page * page;
     ASSERT(from <= m->n && n <= m->n - from);
     if (first < end)
         madvise((void *)(uintptr_t)(m->p + first), end - first, MADV_DONTNEED); /* a wish */
@@ -312,7 +321,8 @@ static bool posix_list(struct fs *fs, struct str path, struct buf *out, struct e
 /* There flock(2) is a POSIX lock in disguise, with an owner of its own: the two of one process would refuse each other. */
 static bool flock_is_emulated(int fd)
 {
-    static const unsigned long kinds[] = { NFS_SUPER_MAGIC, SMB_SUPER_MAGIC, CIFS_SUPER_MAGIC, SMB2_SUPER_MAGIC };
+    static const unsigned long kinds[] = { NFS_SUPER_MAGIC, SMB_SUPER_MAGIC, CIFS_SUPER_MAGIC,
+                                           SMB2_SUPER_MAGIC };
     struct statfs st;
     for (size_t i = 0; i < ARRAY_LEN(kinds) && fstatfs(fd, &st) == 0; i++)
         if ((unsigned long)st.f_type == kinds[i])

@@ -18,13 +18,13 @@
 #include <stdio.h>
 #include <string.h>
 
-#define FRAME_HEAD_BYTES  5
-#define ANSWER_BYTES_MAX  ((size_t)8 << 30)
-#define WINDOW_BYTES      (16 << 20)
-#define SOCKET_BYTES_MAX  ((size_t)1 << 20)
-#define CONNECT_MS        10000
-#define KEPT_MS           60000
-#define STOP_POLL_MS      50
+#define FRAME_HEAD_BYTES 5
+#define ANSWER_BYTES_MAX ((size_t)8 << 30)
+#define WINDOW_BYTES     (16 << 20)
+#define SOCKET_BYTES_MAX ((size_t)1 << 20)
+#define CONNECT_MS       10000
+#define KEPT_MS          60000
+#define STOP_POLL_MS     50
 
 struct line;
 struct connection {
@@ -63,12 +63,14 @@ struct grpc_asking {
     size_t sent;
     int32_t id;
     int64_t http_status;
-    bool ended, kept, heard; /* kept: on a connection that was there before; heard: something came */
+    bool ended, kept,
+        heard; /* kept: on a connection that was there before; heard: something came */
 };
 
 bool grpc_next(struct str *rest, struct str *message)
 {
-    if (rest->n < FRAME_HEAD_BYTES || rest->p[0] || get_be32(rest->p + 1) > rest->n - FRAME_HEAD_BYTES)
+    if (rest->n < FRAME_HEAD_BYTES || rest->p[0] ||
+        get_be32(rest->p + 1) > rest->n - FRAME_HEAD_BYTES)
         return false;
     *message = str_sub(*rest, FRAME_HEAD_BYTES, get_be32(rest->p + 1));
     *rest = str_from(*rest, FRAME_HEAD_BYTES + message->n);
@@ -132,9 +134,11 @@ static void answered(struct grpc_asking *a)
     q->ok = q->status == GRPC_OK;
     (void)!http_path_unescape(&plain, buf_view(&a->text), &ignored);
     if (q->status < 0)
-        err_set(&q->err, ERR_UNAVAILABLE, "an answer of HTTP status %d without a gRPC status", (int)a->http_status);
+        err_set(&q->err, ERR_UNAVAILABLE, "an answer of HTTP status %d without a gRPC status",
+                (int)a->http_status);
     else if (!q->ok)
-        err_set(&q->err, code_of(q->status), "rpc error: code %d: %.*s", q->status, STR_ARG(buf_view(&plain)));
+        err_set(&q->err, code_of(q->status), "rpc error: code %d: %.*s", q->status,
+                STR_ARG(buf_view(&plain)));
     else if (!is_whole(buf_view(&q->messages)))
         q->ok = err_set(&q->err, ERR_IO, "the answer has a message that is cut or compressed");
     buf_deinit(&plain);
@@ -143,7 +147,8 @@ static void answered(struct grpc_asking *a)
 
 /* ---- HTTP/2 ---- */
 
-static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, size_t n, uint32_t *flags, nghttp2_data_source *source, void *arg)
+static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
+                         uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct grpc_asking *a = source->ptr;
     (void)session;
@@ -158,11 +163,12 @@ static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, si
     return (ssize_t)n;
 }
 
-static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t name_n, const uint8_t *value,
-                     size_t value_n, uint8_t flags, void *arg)
+static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
+                     size_t name_n, const uint8_t *value, size_t value_n, uint8_t flags, void *arg)
 {
     struct grpc_asking *a = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-    struct str key = str_of((const char *)name, name_n), text = str_of((const char *)value, value_n);
+    struct str key = str_of((const char *)name, name_n),
+               text = str_of((const char *)value, value_n);
     int64_t status;
     (void)flags;
     (void)arg;
@@ -172,13 +178,16 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     if (str_eq(key, STR(":status")) && !num_parse_i64(text, 10, &a->http_status))
         a->http_status = 0;
     if (str_eq(key, STR("grpc-status")))
-        a->q->status = num_parse_i64(text, 10, &status) && status >= 0 && status < 100 ? (int)status : GRPC_UNKNOWN;
+        a->q->status = num_parse_i64(text, 10, &status) && status >= 0 && status < 100
+                           ? (int)status
+                           : GRPC_UNKNOWN;
     if (str_eq(key, STR("grpc-message")))
         buf_str(&a->text, text);
     return 0;
 }
 
-static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes, size_t n, void *arg)
+static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
+                   size_t n, void *arg)
 {
     struct grpc_asking *a = nghttp2_session_get_stream_user_data(session, id);
     (void)flags;
@@ -227,7 +236,9 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 static void make_session(struct connection *c)
 {
     nghttp2_session_callbacks *calls;
-    const nghttp2_settings_entry settings[] = { { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES }, { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 } };
+    const nghttp2_settings_entry settings[] = {
+        { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES }, { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 }
+    };
     int failed = nghttp2_session_callbacks_new(&calls);
     ASSERT(!failed);
     nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
@@ -273,22 +284,30 @@ static void pump(struct connection *c)
 
 static nghttp2_nv header(const char *name, struct str value)
 {
-    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value.p, strlen(name), value.n, NGHTTP2_NV_FLAG_NONE };
+    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value.p, strlen(name),
+                         value.n, NGHTTP2_NV_FLAG_NONE };
 }
 
 static void submit(struct grpc_asking *a)
 {
     struct connection *c = a->connection;
     char timeout[24];
-    int n = snprintf(timeout, sizeof timeout, "%lldm", (long long)(a->q->timeout_ms < 99999999 ? a->q->timeout_ms : 99999999));
+    int n = snprintf(timeout, sizeof timeout, "%lldm",
+                     (long long)(a->q->timeout_ms < 99999999 ? a->q->timeout_ms : 99999999));
     const nghttp2_nv v[] = {
-        header(":method", STR("POST")), header(":scheme", a->q->tls ? STR("https") : STR("http")), header(":path", a->q->method),
-        header(":authority", a->q->target), header("content-type", STR("application/grpc")), header("te", STR("trailers")),
-        header("user-agent", STR("tocsin")), header("grpc-timeout", str_of(timeout, (size_t)n)),
+        header(":method", STR("POST")),
+        header(":scheme", a->q->tls ? STR("https") : STR("http")),
+        header(":path", a->q->method),
+        header(":authority", a->q->target),
+        header("content-type", STR("application/grpc")),
+        header("te", STR("trailers")),
+        header("user-agent", STR("tocsin")),
+        header("grpc-timeout", str_of(timeout, (size_t)n)),
     };
     const nghttp2_data_provider data = { .source = { .ptr = a }, .read_callback = read_body };
     a->sent = 0;
-    a->id = nghttp2_submit_request(c->session, NULL, v, ARRAY_LEN(v) - (a->q->timeout_ms ? 0 : 1), &data, a);
+    a->id = nghttp2_submit_request(c->session, NULL, v, ARRAY_LEN(v) - (a->q->timeout_ms ? 0 : 1),
+                                   &data, a);
     if (a->id < 0) {
         struct err why;
         err_set(&why, ERR_UNAVAILABLE, "%s", nghttp2_strerror(a->id));
@@ -344,8 +363,12 @@ static void connect_to(struct connection *c, const struct addr *to)
     struct str host = buf_view(&c->target);
     size_t colon = str_rfind_byte(host, ':');
     host = str_trim_set(str_sub(host, 0, colon), STR("[]"));
-    const struct tcp_options o = { .events = { on_opened, on_bytes, on_closed, on_drained }, .arg = c, .tls = c->tls, .http2 = true,
-                                   .deadline = mono_add(clock_mono(), CONNECT_MS), .server_name = host };
+    const struct tcp_options o = { .events = { on_opened, on_bytes, on_closed, on_drained },
+                                   .arg = c,
+                                   .tls = c->tls,
+                                   .http2 = true,
+                                   .deadline = mono_add(clock_mono(), CONNECT_MS),
+                                   .server_name = host };
     c->tcp = tcp_connect(c->line->loop, to, &o);
 }
 
@@ -379,9 +402,11 @@ static struct connection *new_connection(struct line *l, const struct grpc_ask *
         port = str_from(q->target, colon + 1);
     }
     if (!num_parse_u64(port, 10, &number) || number == 0 || number > 65535)
-        c->over = !err_set(&c->why, ERR_INVALID, "\"%.*s\" is no address with a port", STR_ARG(q->target));
+        c->over = !err_set(&c->why, ERR_INVALID, "\"%.*s\" is no address with a port",
+                           STR_ARG(q->target));
     else
-        c->lookup = dns_resolve(l->dns, host, (uint16_t)number, mono_add(clock_mono(), CONNECT_MS), found, c);
+        c->lookup = dns_resolve(l->dns, host, (uint16_t)number, mono_add(clock_mono(), CONNECT_MS),
+                                found, c);
     return c;
 }
 
@@ -473,7 +498,10 @@ static struct line *take_line(struct grpc_client *c)
 
 static void start(struct line *l, struct grpc_asking *a, struct grpc_ask *q)
 {
-    *a = (struct grpc_asking){ .q = q, .line = l, .next = l->asking, .timer = { .fire = timed_out, .arg = a },
+    *a = (struct grpc_asking){ .q = q,
+                               .line = l,
+                               .next = l->asking,
+                               .timer = { .fire = timed_out, .arg = a },
                                .silence = { .fire = timed_out, .arg = a } };
     l->asking = a;
     buf_byte(&a->body, 0);

@@ -16,14 +16,15 @@ struct grpc_ask {
     struct tls_client *tls; /* NULL: plain */
     struct str method;      /* "/thanos.Store/Series" */
     struct str message;
-    int64_t timeout_ms;     /* 0: none */
-    int64_t silence_ms;     /* how long nothing of the answer may come; 0: any time */
-    size_t bytes_max;       /* of all answers; 0: 8 GiB */
+    int64_t timeout_ms; /* 0: none */
+    int64_t silence_ms; /* how long nothing of the answer may come; 0: any time */
+    size_t bytes_max;   /* of all answers; 0: 8 GiB */
     /* The answer. */
     bool ok;
-    int status;          /* enum grpc_status; -1: none came */
-    struct err err;      /* unless ok: ERR_UNAVAILABLE if it was not reached, else as the status says */
-    struct buf messages; /* those that came, as they came, also if it failed; the caller's to free */
+    int status;     /* enum grpc_status; -1: none came */
+    struct err err; /* unless ok: ERR_UNAVAILABLE if it was not reached, else as the status says */
+    struct buf
+        messages; /* those that came, as they came, also if it failed; the caller's to free */
 };
 struct grpc_client;
 struct grpc_client *grpc_client_new(void);

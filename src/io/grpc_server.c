@@ -28,17 +28,17 @@
 #include <sys/queue.h>
 #include <time.h>
 
-#define CONNECTIONS_MAX  1024
-#define STREAMS_MAX      256
-#define PATIENCE_S       2
-#define IDLE_MS          (5 * 60 * 1000)
-#define SOCKET_BYTES_MAX ((size_t)128 << 10) /* that wait in a connection before more is made */
-#define HELD_BYTES_MAX   ((size_t)512 << 20)
-#define STREAM_BYTES     1024 /* of one that has nothing yet, with nghttp2's */
-#define FRAME_HEAD_BYTES 5
-#define HEALTH_CHECK     "/grpc.health.v1.Health/Check"
-#define REFLECTION       "/grpc.reflection." /* v1 and v1alpha have the same messages */
-#define REFLECTION_BYTES_MAX ((size_t)64 << 10) /* of its questions and answers that wait */
+#define CONNECTIONS_MAX      1024
+#define STREAMS_MAX          256
+#define PATIENCE_S           2
+#define IDLE_MS              (5 * 60 * 1000)
+#define SOCKET_BYTES_MAX     ((size_t)128 << 10) /* that wait in a connection before more is made */
+#define HELD_BYTES_MAX       ((size_t)512 << 20)
+#define STREAM_BYTES         1024 /* of one that has nothing yet, with nghttp2's */
+#define FRAME_HEAD_BYTES     5
+#define HEALTH_CHECK         "/grpc.health.v1.Health/Check"
+#define REFLECTION           "/grpc.reflection." /* v1 and v1alpha have the same messages */
+#define REFLECTION_BYTES_MAX ((size_t)64 << 10)  /* of its questions and answers that wait */
 
 struct connection {
     struct grpc_server *server;
@@ -58,7 +58,7 @@ struct stream {
     _Atomic bool gone;
     struct grpc_server *server;
     struct connection *connection; /* the loop's; NULL: the stream has ended */
-    LIST_ENTRY(stream) link; /* of the connection, the loop's */
+    LIST_ENTRY(stream) link;       /* of the connection, the loop's */
     int32_t id;
     size_t bytes; /* G4; the loop's */
     struct buf method, request;
@@ -139,7 +139,8 @@ static void wait_for_room(struct stream *st)
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
     until.tv_sec += PATIENCE_S;
-    while (!atomic_load(&st->gone) && !st->stalled && st->out.n - st->taken > GRPC_WAITING_BYTES_MAX / 2)
+    while (!atomic_load(&st->gone) && !st->stalled &&
+           st->out.n - st->taken > GRPC_WAITING_BYTES_MAX / 2)
         st->stalled = pthread_cond_clockwait(&st->room, &st->lock.m, CLOCK_MONOTONIC, &until) != 0;
 }
 
@@ -188,7 +189,8 @@ static void write_percent(struct buf *b, struct str s)
 
 static nghttp2_nv header(const char *name, const char *value, size_t n)
 {
-    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name), n, NGHTTP2_NV_FLAG_NONE };
+    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name), n,
+                         NGHTTP2_NV_FLAG_NONE };
 }
 
 static void submit_trailer(struct stream *st, nghttp2_session *session)
@@ -197,12 +199,14 @@ static void submit_trailer(struct stream *st, nghttp2_session *session)
     struct buf text = { 0 };
     int n = snprintf(status, sizeof status, "%d", st->status);
     write_percent(&text, buf_view(&st->status_text));
-    const nghttp2_nv v[] = { header("grpc-status", status, (size_t)n), header("grpc-message", text.n ? text.p : "", text.n) };
+    const nghttp2_nv v[] = { header("grpc-status", status, (size_t)n),
+                             header("grpc-message", text.n ? text.p : "", text.n) };
     nghttp2_submit_trailer(session, st->id, v, text.n ? 2 : 1);
     buf_deinit(&text);
 }
 
-static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *into, size_t n, uint32_t *flags, nghttp2_data_source *source, void *arg)
+static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
+                           uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct stream *st = source->ptr;
     (void)id;
@@ -234,7 +238,8 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *into, 
 static void offer_answer(struct stream *st)
 {
     static const char type[] = "application/grpc";
-    const nghttp2_nv v[] = { header(":status", "200", 3), header("content-type", type, strlen(type)) };
+    const nghttp2_nv v[] = { header(":status", "200", 3),
+                             header("content-type", type, strlen(type)) };
     const nghttp2_data_provider data = { .source = { .ptr = st }, .read_callback = read_answer };
     if (st->began)
         nghttp2_session_resume_data(st->connection->session, st->id);
@@ -275,7 +280,8 @@ static void pump(struct connection *c)
         const uint8_t *bytes;
         ssize_t n = nghttp2_session_mem_send(c->session, &bytes);
         if (n <= 0) {
-            if (n < 0 || (!nghttp2_session_want_read(c->session) && !nghttp2_session_want_write(c->session)))
+            if (n < 0 ||
+                (!nghttp2_session_want_read(c->session) && !nghttp2_session_want_write(c->session)))
                 tcp_end(c->tcp);
             return;
         }
@@ -317,7 +323,8 @@ static int64_t read_timeout(struct str s)
     static const struct {
         char unit;
         int64_t ns;
-    } units[] = { { 'H', 3600000000000 }, { 'M', 60000000000 }, { 'S', 1000000000 }, { 'm', 1000000 }, { 'u', 1000 }, { 'n', 1 } };
+    } units[] = { { 'H', 3600000000000 }, { 'M', 60000000000 }, { 'S', 1000000000 },
+                  { 'm', 1000000 },       { 'u', 1000 },        { 'n', 1 } };
     uint64_t n;
     if (s.n < 2 || s.n > 9 || !num_parse_u64(str_sub(s, 0, s.n - 1), 10, &n))
         return 0;
@@ -336,11 +343,13 @@ static bool unpack(struct buf *request)
     struct err ignored;
     bool ok = true;
     buf_append(&plain, request->p, FRAME_HEAD_BYTES);
-    while (ok && rest.n >= 4 && get_le32(rest.p) >> 8 <= rest.n - 4 && plain.n < GRPC_REQUEST_BYTES_MAX) {
+    while (ok && rest.n >= 4 && get_le32(rest.p) >> 8 <= rest.n - 4 &&
+           plain.n < GRPC_REQUEST_BYTES_MAX) {
         const size_t kind = (uint8_t)rest.p[0], n = get_le32(rest.p) >> 8;
         const struct str data = str_from(str_sub(rest, 4, n), 4);
         buf_reset(&piece);
-        ok = kind == PIECE_PACKED ? snappy_decode(data, PIECE_BYTES_MAX, &piece, &ignored) : kind == PIECE_PLAIN || kind >= PIECE_SKIPPED;
+        ok = kind == PIECE_PACKED ? snappy_decode(data, PIECE_BYTES_MAX, &piece, &ignored)
+                                  : kind == PIECE_PLAIN || kind >= PIECE_SKIPPED;
         buf_str(&plain, kind == PIECE_PLAIN ? data : buf_view(&piece));
         rest = str_from(rest, 4 + n);
     }
@@ -359,7 +368,8 @@ static bool is_reflection(const struct stream *st)
 static bool reflect(struct stream *st)
 {
     while (st->request.n + st->out.n <= REFLECTION_BYTES_MAX) {
-        if (st->request.n < FRAME_HEAD_BYTES || get_be32(st->request.p + 1) > st->request.n - FRAME_HEAD_BYTES)
+        if (st->request.n < FRAME_HEAD_BYTES ||
+            get_be32(st->request.p + 1) > st->request.n - FRAME_HEAD_BYTES)
             return true;
         const size_t n = get_be32(st->request.p + 1);
         struct buf answer = { 0 };
@@ -421,11 +431,12 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     return nghttp2_session_set_stream_user_data(session, st->id, st);
 }
 
-static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t name_n, const uint8_t *value,
-                     size_t value_n, uint8_t flags, void *arg)
+static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
+                     size_t name_n, const uint8_t *value, size_t value_n, uint8_t flags, void *arg)
 {
     struct stream *st = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-    struct str key = str_of((const char *)name, name_n), text = str_of((const char *)value, value_n);
+    struct str key = str_of((const char *)name, name_n),
+               text = str_of((const char *)value, value_n);
     (void)flags;
     (void)arg;
     if (st && str_eq(key, STR(":path")) && st->method.n == 0)
@@ -435,7 +446,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     return 0;
 }
 
-static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes, size_t n, void *arg)
+static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
+                   size_t n, void *arg)
 {
     struct stream *st = nghttp2_session_get_stream_user_data(session, id);
     (void)flags;
@@ -453,7 +465,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    bool whole = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
+    bool whole = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) &&
+                 (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
     struct stream *st = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     (void)arg;
     if (st && whole)
@@ -530,8 +543,10 @@ static void on_closed(void *arg, const struct err *why)
 static void make_session(struct connection *c)
 {
     nghttp2_session_callbacks *calls;
-    const nghttp2_settings_entry settings[] = { { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, STREAMS_MAX },
-                                                { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, 64 * 1024 } };
+    const nghttp2_settings_entry settings[] = {
+        { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, STREAMS_MAX },
+        { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, 64 * 1024 }
+    };
     int failed = nghttp2_session_callbacks_new(&calls);
     ASSERT(!failed);
     nghttp2_session_callbacks_set_on_begin_headers_callback(calls, on_begin_headers);
@@ -549,7 +564,8 @@ static void make_room(struct grpc_server *s)
 {
     struct connection *silent = NULL, *idle = NULL;
     size_t n = 0;
-    for (struct connection *c = LIST_FIRST(&s->connections); c; c = LIST_NEXT(c, link), n++) { /* the newest first */
+    for (struct connection *c = LIST_FIRST(&s->connections); c;
+         c = LIST_NEXT(c, link), n++) { /* the newest first */
         if (c->calls == 0)
             *(c->called ? &idle : &silent) = c;
     }
@@ -566,7 +582,9 @@ static void accepted(void *arg, struct tcp *tcp)
     c->tcp = tcp;
     make_session(c);
     LIST_INSERT_HEAD(&s->connections, c, link);
-    tcp_set_events(tcp, &(struct tcp_events){ .data = on_bytes, .closed = on_closed, .drained = on_drained }, c);
+    tcp_set_events(
+        tcp, &(struct tcp_events){ .data = on_bytes, .closed = on_closed, .drained = on_drained },
+        c);
 }
 
 static struct tls_server *owners_tls(void *arg)
@@ -606,9 +624,16 @@ struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struc
     s->stop = (struct loop_call){ .run = on_stop, .arg = s };
     lock_init(&s->lock);
     pthread_cond_init(&s->changed, NULL);
-    const uint64_t share = service_files_limit() / 4; /* the other ports, files and receivers need descriptors, too */
+    const uint64_t share =
+        service_files_limit() / 4; /* the other ports, files and receivers need descriptors, too */
     s->connections_max = share < CONNECTIONS_MAX ? (size_t)share : CONNECTIONS_MAX;
-    const struct tcp_listener_options l = { .address = o->address, .accepted = accepted, .arg = s, .tls = o->tls ? owners_tls : NULL, .http2 = true, .deadline_ms = IDLE_MS, .connections_max = s->connections_max + 1 };
+    const struct tcp_listener_options l = { .address = o->address,
+                                            .accepted = accepted,
+                                            .arg = s,
+                                            .tls = o->tls ? owners_tls : NULL,
+                                            .http2 = true,
+                                            .deadline_ms = IDLE_MS,
+                                            .connections_max = s->connections_max + 1 };
     s->listener = tcp_listen(s->loop, NULL, &l, err);
     if (s->listener) {
         s->address = *tcp_listener_address(s->listener);

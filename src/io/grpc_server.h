@@ -17,20 +17,21 @@
 #include "io/addr.h"
 
 enum grpc_status { /* those that are used here */
-    GRPC_OK = 0,
-    GRPC_CANCELLED = 1,
-    GRPC_UNKNOWN = 2,
-    GRPC_INVALID_ARGUMENT = 3,
-    GRPC_DEADLINE_EXCEEDED = 4,
-    GRPC_RESOURCE_EXHAUSTED = 8,
-    GRPC_ABORTED = 10,
-    GRPC_UNIMPLEMENTED = 12,
-    GRPC_INTERNAL = 13,
-    GRPC_UNAVAILABLE = 14,
+                   GRPC_OK = 0,
+                   GRPC_CANCELLED = 1,
+                   GRPC_UNKNOWN = 2,
+                   GRPC_INVALID_ARGUMENT = 3,
+                   GRPC_DEADLINE_EXCEEDED = 4,
+                   GRPC_RESOURCE_EXHAUSTED = 8,
+                   GRPC_ABORTED = 10,
+                   GRPC_UNIMPLEMENTED = 12,
+                   GRPC_INTERNAL = 13,
+                   GRPC_UNAVAILABLE = 14,
 };
 
 #define GRPC_REQUEST_BYTES_MAX ((size_t)16 << 20)
-#define GRPC_WAITING_BYTES_MAX ((size_t)4 << 20) /* of a call's answers; one message may be longer */
+#define GRPC_WAITING_BYTES_MAX                                                                     \
+    ((size_t)4 << 20) /* of a call's answers; one message may be longer */
 
 struct tls_server;
 struct grpc_call {
@@ -42,16 +43,18 @@ struct grpc_call {
 /* Any thread, one at a time. False: the client has gone or does not want it any more; the call must still be finished. */
 MUST_CHECK bool grpc_call_send(struct grpc_call *c, struct str message);
 bool grpc_call_gone(const struct grpc_call *c); /* any thread */
-void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str message); /* the call is gone afterwards */
+void grpc_call_finish(struct grpc_call *c, enum grpc_status status,
+                      struct str message); /* the call is gone afterwards */
 
 struct grpc_server_options {
-    struct str address; /* "host:port" */
+    struct str address;                             /* "host:port" */
     void (*handle)(void *arg, struct grpc_call *c); /* on the loop */
     void *arg;
     /* May be NULL. Server reflection, the one call with many requests: appends the answer to one of them, on the loop. */
     void (*reflect)(struct str request, struct buf *answer);
     struct tls_server *(*tls)(void *arg); /* as tcp_listener_options.tls; NULL: plain */
-    size_t held_bytes_max; /* of all requests, and of answers that are finished and not taken; 0: 512 MiB */
+    size_t
+        held_bytes_max; /* of all requests, and of answers that are finished and not taken; 0: 512 MiB */
 };
 struct grpc_server;
 /* Listens, and serves from a thread of its own. */

@@ -26,8 +26,9 @@
 
 enum {
     ACCEPTS_PER_TURN = 64,
-    GIVE_WAY_MAX = 32,   /* connections cut at once, so that not each newcomer has to look through all */
-    PATIENCE_MS = 1000,  /* what a client may keep us waiting before it is the first to give way */
+    GIVE_WAY_MAX =
+        32, /* connections cut at once, so that not each newcomer has to look through all */
+    PATIENCE_MS = 1000, /* what a client may keep us waiting before it is the first to give way */
     PULSE_MS = 2500,
     COMPUTING_TIMES = 6, /* as long a worker may compute */
     TURN_MS_MAX = 1000,  /* of the time between two looks, what counts */
@@ -35,8 +36,9 @@ enum {
 };
 
 static struct counter displaced;
-METRIC_OF_PROCESS(COUNTER, displaced, "tocsin_http_server_connections_displaced_total",
-                  "Connections evicted at the connection limit because their client address held the most.");
+METRIC_OF_PROCESS(
+    COUNTER, displaced, "tocsin_http_server_connections_displaced_total",
+    "Connections evicted at the connection limit because their client address held the most.");
 
 /* IPv6 clients have a /64 each, and may use all of it. */
 static struct ip holder_of(const struct addr *a)
@@ -112,11 +114,13 @@ static int64_t keeps_us_waiting_ms(const struct conn *c, int64_t now)
     return now - since;
 }
 
-static size_t cut_waiting(struct http_server *s, const struct ip *holder, int64_t patience_ms, int64_t now)
+static size_t cut_waiting(struct http_server *s, const struct ip *holder, int64_t patience_ms,
+                          int64_t now)
 {
     size_t n = 0;
     for (struct conn *c = s->conns_oldest; c && n < GIVE_WAY_MAX; c = c->prev) {
-        if (c->cut || c->hurried || (holder->n && !ip_eq(&c->holder, holder)) || keeps_us_waiting_ms(c, now) < patience_ms)
+        if (c->cut || c->hurried || (holder->n && !ip_eq(&c->holder, holder)) ||
+            keeps_us_waiting_ms(c, now) < patience_ms)
             continue;
         conn_cut(c);
         n++;
@@ -148,7 +152,8 @@ static void make_room_in_reserve(struct http_server *s)
     if (s->hurried_count < reserve_places(s))
         return;
     for (struct conn *c = s->conns_oldest; c; c = c->prev) {
-        if (c->hurried && !c->cut && atomic_load_explicit(&c->phase, memory_order_relaxed) == CONN_HEADERS) {
+        if (c->hurried && !c->cut &&
+            atomic_load_explicit(&c->phase, memory_order_relaxed) == CONN_HEADERS) {
             conn_cut(c);
             return;
         }
@@ -215,8 +220,9 @@ static void pulse(struct worker *w)
 
 static void die_of(struct worker *w)
 {
-    log_error("HTTP worker does not turn: ending the process, so that its supervisor starts it anew",
-              LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
+    log_error(
+        "HTTP worker does not turn: ending the process, so that its supervisor starts it anew",
+        LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
     abort();
 }
 
@@ -249,7 +255,8 @@ void watch_workers(struct http_server *s, int64_t now)
         w->still_ms = waits && !moved ? w->still_ms + passed : 0;
         w->waited_ms = w->still_ms && !computes(w, known, thread) ? w->waited_ms + passed : 0;
         all_turn = all_turn && w->waited_ms < PULSE_MS;
-        if (w->waited_ms >= s->config.limits.stuck_timeout_ms || w->still_ms >= COMPUTING_TIMES * s->config.limits.stuck_timeout_ms)
+        if (w->waited_ms >= s->config.limits.stuck_timeout_ms ||
+            w->still_ms >= COMPUTING_TIMES * s->config.limits.stuck_timeout_ms)
             die_of(w);
         if (!waits && now - w->pulsed_ms >= PULSE_MS) {
             w->pulsed_ms = now;
@@ -305,7 +312,8 @@ size_t accept_some(struct http_server *s, const struct listener *l)
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0) {
-            s->accept_paused = errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
+            s->accept_paused =
+                errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
             return taken;
         }
         setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ UNSENT_BYTES }, sizeof(int));

@@ -22,7 +22,8 @@ static size_t look(int fd, char *bytes, size_t size, bool *ends)
 {
     ssize_t n = recv(fd, bytes, size, MSG_PEEK | MSG_DONTWAIT);
     struct str come = str_of(bytes, n > 0 ? (size_t)n : 0);
-    *ends = n == 0 || (n < 0 && errno != EAGAIN) || str_contains(come, STR("\r\n\r\n")) || str_contains(come, STR("\n\n"));
+    *ends = n == 0 || (n < 0 && errno != EAGAIN) || str_contains(come, STR("\r\n\r\n")) ||
+            str_contains(come, STR("\n\n"));
     return come.n;
 }
 

@@ -38,7 +38,8 @@ static struct line *take_line(struct http_blocking *b)
     if (!l) {
         l = MEM_NEW(struct line);
         l->loop = loop_new(b->name.p);
-        l->client = http_client_new(l->loop, &(struct http_client_options){ .user_agent = buf_view(&b->user_agent) });
+        l->client = http_client_new(
+            l->loop, &(struct http_client_options){ .user_agent = buf_view(&b->user_agent) });
     }
     loop_turn(l->loop, 0); /* it belongs to this thread now */
     return l;
@@ -82,7 +83,8 @@ static void look(void *arg)
         loop_stop(run->line->loop);
 }
 
-bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n, const _Atomic bool *stop)
+bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n,
+                       const _Atomic bool *stop)
 {
     struct run run = { .line = take_line(b), .stop = stop, .left = n };
     struct loop_timer timer = { .fire = look, .arg = &run };
@@ -113,7 +115,8 @@ static void keep_ending(void *arg, const struct http_result *r)
     *(struct http_ending *)arg = (struct http_ending){ r->arrived, r->status, r->err };
 }
 
-bool http_blocking_ask(struct http_blocking *b, struct http_call *call, const _Atomic bool *stop, struct http_ending *out)
+bool http_blocking_ask(struct http_blocking *b, struct http_call *call, const _Atomic bool *stop,
+                       struct http_ending *out)
 {
     struct http_call *const calls[] = { call };
     *out = (struct http_ending){ 0 };
@@ -131,7 +134,8 @@ bool http_blocking_pause(struct http_blocking *b, int64_t ms, const _Atomic bool
 {
     struct line *l = take_line(b);
     struct run run = { .line = l, .stop = stop };
-    struct loop_timer end = { .fire = stop_loop, .arg = l->loop }, poll = { .fire = look, .arg = &run };
+    struct loop_timer end = { .fire = stop_loop, .arg = l->loop },
+                      poll = { .fire = look, .arg = &run };
     loop_timer_in(l->loop, &end, ms);
     loop_timer_every(l->loop, &poll, STOP_POLL_MS);
     loop_run(l->loop);

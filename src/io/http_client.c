@@ -34,9 +34,16 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { START_PER_TURN = 32, TLS_WEIGHT = 4, REDIRECTS_MAX = 10 }; /* of redirects the last is not followed */
+enum {
+    START_PER_TURN = 32,
+    TLS_WEIGHT = 4,
+    REDIRECTS_MAX = 10
+}; /* of redirects the last is not followed */
 enum { CONNECTIONS_MAX = 16384, IDLE_CONNECTIONS_MAX = 256 };
-enum { TRIM_CALLS = 256, SPARES_IDLE = 8 }; /* that make a storm; that are kept when nothing is under way */
+enum {
+    TRIM_CALLS = 256,
+    SPARES_IDLE = 8
+}; /* that make a storm; that are kept when nothing is under way */
 enum { WINDOW_START = 64, WINDOW_LOOK_MS = 50, PROXY_LOOKUP_MS = 30000 };
 
 const struct metric_desc http_client_metric_descs[] = {
@@ -117,14 +124,17 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     c->loop = l;
     arena_init(&c->arena, ARENA_NO_LIMIT);
     c->user_agent = arena_str(&c->arena, options->user_agent);
-    http_proxy_rules_from_environ(&c->env_proxy, options->environ ? options->environ : (const char *const *)environ);
+    http_proxy_rules_from_environ(&c->env_proxy, options->environ ? options->environ
+                                                                  : (const char *const *)environ);
     c->env_proxy.http_proxy = arena_str(&c->arena, c->env_proxy.http_proxy);
     c->env_proxy.https_proxy = arena_str(&c->arena, c->env_proxy.https_proxy);
     c->env_proxy.no_proxy = arena_str(&c->arena, c->env_proxy.no_proxy);
     c->connections_max = options->connections_max;
     if (c->connections_max == 0) {
         uint64_t half = service_files_limit() / 2;
-        c->connections_max = half > CONNECTIONS_MAX ? CONNECTIONS_MAX : half < 8 ? 8 : (unsigned)half;
+        c->connections_max = half > CONNECTIONS_MAX ? CONNECTIONS_MAX
+                             : half < 8             ? 8
+                                                    : (unsigned)half;
     }
     c->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = c };
     c->start_timer = (struct loop_timer){ .fire = start_some, .arg = c };
@@ -139,7 +149,8 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)c->connections_max);
     c->many_hosts = options->many_hosts;
     unsigned idle = options->many_hosts ? CONNECTIONS_MAX : IDLE_CONNECTIONS_MAX;
-    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, (long)(c->connections_max < idle ? c->connections_max : idle));
+    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS,
+                      (long)(c->connections_max < idle ? c->connections_max : idle));
     return c;
 }
 
@@ -201,7 +212,8 @@ static void host_leave(struct http_client *c, struct host_queue *h)
 static void enqueue(struct http_call_state *s)
 {
     struct http_client *c = s->client;
-    struct buf *key = &c->key; /* not in the arena: a call that waits has not touched its own (C2) */
+    struct buf *key =
+        &c->key; /* not in the arena: a call that waits has not touched its own (C2) */
     buf_reset(key);
     buf_str(key, s->url.scheme);
     buf_c(key, "://");
@@ -328,7 +340,8 @@ static void transfer(struct http_call_state *s)
     }
     if (!c->dns)
         c->dns = dns_new(c->loop);
-    s->lookup = dns_resolve(c->dns, s->proxy_host, s->proxy_port, (mono_ms){ clock_mono().ms + PROXY_LOOKUP_MS }, proxy_found, s);
+    s->lookup = dns_resolve(c->dns, s->proxy_host, s->proxy_port,
+                            (mono_ms){ clock_mono().ms + PROXY_LOOKUP_MS }, proxy_found, s);
 }
 
 static void start(struct http_call_state *s)
@@ -353,7 +366,8 @@ static struct host_queue *next_host(struct http_client *c)
     bool for_all = free_slots > c->connections_max / 4;
     struct host_queue *h = c->ring;
     do {
-        if (h->active < free_slots && h->active < h->window && (for_all || host_memory_has(&c->memory, h->hash)))
+        if (h->active < free_slots && h->active < h->window &&
+            (for_all || host_memory_has(&c->memory, h->hash)))
             return h;
         h = h->next;
     } while (h != c->ring);
@@ -523,14 +537,19 @@ static struct addr address_reached(struct http_call_state *s)
     struct addr a;
     curl_easy_getinfo(s->easy, CURLINFO_PRIMARY_IP, &ip);
     curl_easy_getinfo(s->easy, CURLINFO_PRIMARY_PORT, &port);
-    return addr_parse(&a, arena_printf(&s->arena, strchr(ip, ':') ? "[%s]:%ld" : "%s:%ld", ip, port)) ? a : (struct addr){ 0 };
+    return addr_parse(&a,
+                      arena_printf(&s->arena, strchr(ip, ':') ? "[%s]:%ld" : "%s:%ld", ip, port))
+               ? a
+               : (struct addr){ 0 };
 }
 
 /* A refusal likes to quote what was asked for, "Cannot POST /T0KEN", and ends up in logs and events. What is short is no secret. */
 static void blot_out(struct buf *body, struct str secret)
 {
     enum { SECRET_BYTES_MIN = 7 };
-    for (size_t from = 0, at; secret.n >= SECRET_BYTES_MIN && (at = str_find(str_from(buf_view(body), from), secret)) != STR_NPOS; from += at + secret.n)
+    for (size_t from = 0, at; secret.n >= SECRET_BYTES_MIN &&
+                              (at = str_find(str_from(buf_view(body), from), secret)) != STR_NPOS;
+         from += at + secret.n)
         memset(body->p + from + at, 'x', secret.n);
 }
 
@@ -614,14 +633,16 @@ static bool parse_target(struct http_call_state *s, struct str text, struct err 
     }
     s->has_url = true;
     if (!str_eq(s->url.scheme, STR("http")) && !str_eq(s->url.scheme, STR("https")))
-        return err_set(err, ERR_INVALID, "unsupported protocol scheme %s", go_quoted(s->url.scheme).text);
+        return err_set(err, ERR_INVALID, "unsupported protocol scheme %s",
+                       go_quoted(s->url.scheme).text);
     return s->url.host.n > 0 || err_set(err, ERR_INVALID, "http: no Host in request URL");
 }
 
 static void proceed(struct http_call_state *s)
 {
     s->stage = CALL_TOKEN;
-    enum token_answer answer = s->call->config && s->call->config->oauth2 ? token_get(s, &s->err) : TOKEN_READY;
+    enum token_answer answer =
+        s->call->config && s->call->config->oauth2 ? token_get(s, &s->err) : TOKEN_READY;
     if (answer == TOKEN_READY)
         enqueue(s);
     else if (answer == TOKEN_FAIL)
@@ -661,7 +682,8 @@ void http_client_send(struct http_client *c, struct http_call *call)
         return;
     }
     s->first_url = s->url;
-    if (call->redirected_to.n && !redirect(s, call->redirect_status, call->redirected_to, &s->err)) {
+    if (call->redirected_to.n &&
+        !redirect(s, call->redirect_status, call->redirected_to, &s->err)) {
         fail_later(s);
         return;
     }
@@ -681,7 +703,8 @@ void http_client_cancel(struct http_client *c, struct http_call *call)
     ASSERT(s->client == c);
     call->state = NULL;
     state_unlink(s);
-    if (c->in_curl && s->stage == CALL_RUNNING) { /* libcurl does not like to lose a handle while it works */
+    if (c->in_curl &&
+        s->stage == CALL_RUNNING) { /* libcurl does not like to lose a handle while it works */
         s->call = NULL;
         s->stage = CALL_ZOMBIE;
         loop_timer_stop(c->loop, &s->deadline);
@@ -724,13 +747,14 @@ void http_client_free(struct http_client *c)
 
 static bool same_or_subdomain(struct str host, struct str of)
 {
-    return str_eq_nocase(host, of) ||
-           (host.n > of.n && host.p[host.n - of.n - 1] == '.' && str_find_byte(host, ':') == STR_NPOS &&
-            str_eq_nocase(str_from(host, host.n - of.n), of));
+    return str_eq_nocase(host, of) || (host.n > of.n && host.p[host.n - of.n - 1] == '.' &&
+                                       str_find_byte(host, ':') == STR_NPOS &&
+                                       str_eq_nocase(str_from(host, host.n - of.n), of));
 }
 
 /* Go's refererForURL: not from https to http, and without credentials. */
-static struct str referer_of(struct http_call_state *s, const struct http_url *from, const struct http_url *to)
+static struct str referer_of(struct http_call_state *s, const struct http_url *from,
+                             const struct http_url *to)
 {
     if (str_eq(from->scheme, STR("https")) && str_eq(to->scheme, STR("http")))
         return STR_EMPTY;
@@ -750,15 +774,20 @@ static bool redirect(struct http_call_state *s, long status, struct str where, s
     }
     struct err why;
     if (!http_url_parse(&s->arena, where, &to, &why))
-        return s->call->secret_url ? err_set(err, ERR_IO, "failed to parse Location header") /* it may repeat what was asked for */
-                                   : err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s", STR_ARG(where), why.text);
+        return s->call->secret_url
+                   ? err_set(
+                         err, ERR_IO,
+                         "failed to parse Location header") /* it may repeat what was asked for */
+                   : err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s",
+                             STR_ARG(where), why.text);
     http_url_resolve(&s->arena, &from, &to, &to);
     s->url_text = http_url_text(&s->arena, &to);
     bool downgrade = str_eq(from.scheme, STR("https")) && str_eq(to.scheme, STR("http"));
     if (!parse_target(s, s->url_text, err))
         return false;
     s->referer = referer_of(s, &from, &s->url);
-    if (downgrade || !same_or_subdomain(http_url_hostname(&s->url), http_url_hostname(&s->first_url)))
+    if (downgrade ||
+        !same_or_subdomain(http_url_hostname(&s->url), http_url_hostname(&s->first_url)))
         s->cross_host = true; /* once away, never trusted again */
     if (status != 307 && status != 308) {
         if (!str_eq(s->method, STR("HEAD")))
@@ -772,17 +801,20 @@ static bool redirect(struct http_call_state *s, long status, struct str where, s
  * ended it, or had said more than it was asked. Go's Transport asks again, too. Any request that met a 408 there: on_header(). */
 static bool was_stale(struct http_call_state *s, long status)
 {
-    return call_may_be_stale(s) && s->head_status == 0 && s->err.code == ERR_NONE && (status == 408 || str_eq(s->method, STR("GET")));
+    return call_may_be_stale(s) && s->head_status == 0 && s->err.code == ERR_NONE &&
+           (status == 408 || str_eq(s->method, STR("GET")));
 }
 
 /* Many servers end a TLS connection without close_notify. To libcurl that is a failure; to Go it is the end of the connection. */
 static CURLcode without_farewell(struct http_call_state *s, CURLcode code)
 {
     long version = 0;
-    if (code != CURLE_RECV_ERROR || s->head_status < 200 || !strstr(s->error_text, "non-properly terminated"))
+    if (code != CURLE_RECV_ERROR || s->head_status < 200 ||
+        !strstr(s->error_text, "non-properly terminated"))
         return code;
     curl_easy_getinfo(s->easy, CURLINFO_HTTP_VERSION, &version);
-    bool framed = version >= CURL_HTTP_VERSION_2 || call_answer_header(s, STR("Content-Length")).p ||
+    bool framed = version >= CURL_HTTP_VERSION_2 ||
+                  call_answer_header(s, STR("Content-Length")).p ||
                   call_answer_header(s, STR("Transfer-Encoding")).p;
     return framed ? CURLE_PARTIAL_FILE : CURLE_OK;
 }
@@ -796,7 +828,9 @@ static void complete(struct http_call_state *s, CURLcode code)
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
     host_memory_set(&s->client->memory, s->host->hash, status != 0);
     code = without_farewell(s, code);
-    if (code == CURLE_OUT_OF_MEMORY && status >= 200) /* libcurl's word for a header of 100 KB, which Go takes: the status counts */
+    if (code == CURLE_OUT_OF_MEMORY &&
+        status >=
+            200) /* libcurl's word for a header of 100 KB, which Go takes: the status counts */
         s->head_status = status;
     bool ours = code == CURLE_WRITE_ERROR && s->cut; /* we had enough */
     if (code != CURLE_OK && was_stale(s, status)) {
@@ -821,7 +855,8 @@ static void complete(struct http_call_state *s, CURLcode code)
         err_set(&s->err, ERR_LIMIT, "body size limit exceeded");
     else if (code != CURLE_OK && !ours && s->err.code == ERR_NONE)
         call_explain(s, code, &s->err);
-    else if (code == CURLE_OK && status != 0 && s->head_status == 0) /* libcurl takes that for an answer without a body */
+    else if (code == CURLE_OK && status != 0 &&
+             s->head_status == 0) /* libcurl takes that for an answer without a body */
         err_set(&s->err, ERR_IO, "net/http: HTTP/1.x transport connection broken: unexpected EOF");
     finish(s);
 }

@@ -30,7 +30,11 @@
 #include <stdint.h>
 
 struct http_client;
-enum { FILES_SHARE_KEPT = 128, FILES_SHARE_UNPROVEN = 160, FILES_SHARE_MAX = 192 }; /* service_files_free(); the rest is for paging */
+enum {
+    FILES_SHARE_KEPT = 128,
+    FILES_SHARE_UNPROVEN = 160,
+    FILES_SHARE_MAX = 192
+}; /* service_files_free(); the rest is for paging */
 
 struct http_client_stats {
     struct gauge waiting;     /* tocsin_send_waiting */
@@ -44,11 +48,12 @@ struct http_client_options {
     /* It will call thousands of hosts again and again: it keeps a connection to each, and remembers no addresses, because
      * libcurl looks through all of them after each call. */
     bool many_hosts;
-    struct str user_agent;    /* sent unless a call has its own; copied */
+    struct str user_agent;      /* sent unless a call has its own; copied */
     const char *const *environ; /* of proxy_from_environment; NULL: the process's */
 };
 struct http_client *http_client_new(struct loop *l, const struct http_client_options *options);
-void http_client_free(struct http_client *c); /* calls that are under way end with ERR_CANCELLED, done is called */
+void http_client_free(
+    struct http_client *c); /* calls that are under way end with ERR_CANCELLED, done is called */
 struct http_client_stats *http_client_stats(struct http_client *c);
 
 struct http_result {
@@ -61,7 +66,7 @@ struct http_result {
     bool body_cut;  /* more came than response_bytes_max */
     struct str url; /* the last one asked, after redirects */
     bool timed_out;
-    struct err err; /* if not arrived, or the body broke off */
+    struct err err;  /* if not arrived, or the body broke off */
     int head_status; /* of an answer whose body broke off, or with a header that is too long; 0: the head had not come whole */
     struct str cause; /* err's text without the request in front of it */
 };
@@ -74,23 +79,31 @@ struct http_call {
     size_t headers_count;
     struct str body;
     struct str unix_socket; /* path of one to connect to, whatever the URL says; empty: none */
-    const struct http_client_config *config; /* NULL: the defaults (follow redirects, system's CAs, no proxy) */
-    int64_t timeout_ms;       /* for the whole call, waiting included; 0: none */
-    int64_t answer_ms;        /* a request that goes out just before the timeout still gets so long for its answer */
-    size_t response_bytes_max;/* 0: 64 KiB */
+    const struct http_client_config
+        *config;        /* NULL: the defaults (follow redirects, system's CAs, no proxy) */
+    int64_t timeout_ms; /* for the whole call, waiting included; 0: none */
+    int64_t
+        answer_ms; /* a request that goes out just before the timeout still gets so long for its answer */
+    size_t response_bytes_max; /* 0: 64 KiB */
     /* Not empty: `url` was asked already (http_line.h), and answered with this Location; it is gone on from there. */
     struct str redirected_to;
     int redirect_status;
-    unsigned files_share;     /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
-    struct str secrets[2];    /* in the body or in `headers`: a refusal that quotes one has x there, as for credentials */
-    bool secret_url;          /* errors show <redacted>; a refusal that quotes its path or query has x there */
-    bool endless;             /* silence is no failure, but a machine that is gone is noticed within a minute */
-    bool any_address;         /* new connections go to any of the host's addresses, by turns */
-    bool new_connection;      /* not one that was kept: libcurl repeats by itself what such a one swallowed */
-    bool last_on_connection;  /* it is not kept afterwards */
-    bool fail_if_cut;         /* a longer body is an error (ERR_LIMIT), not cut */
-    struct addr *reached;     /* may be NULL; where a call that was not redirected was answered. Else it is zeroed */
-    struct buf *body_into;    /* may be NULL; the body is appended there instead of to the call's own memory */
+    unsigned
+        files_share; /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
+    struct str secrets
+        [2]; /* in the body or in `headers`: a refusal that quotes one has x there, as for credentials */
+    bool
+        secret_url; /* errors show <redacted>; a refusal that quotes its path or query has x there */
+    bool endless; /* silence is no failure, but a machine that is gone is noticed within a minute */
+    bool any_address; /* new connections go to any of the host's addresses, by turns */
+    bool
+        new_connection; /* not one that was kept: libcurl repeats by itself what such a one swallowed */
+    bool last_on_connection; /* it is not kept afterwards */
+    bool fail_if_cut;        /* a longer body is an error (ERR_LIMIT), not cut */
+    struct addr *
+        reached; /* may be NULL; where a call that was not redirected was answered. Else it is zeroed */
+    struct buf *
+        body_into; /* may be NULL; the body is appended there instead of to the call's own memory */
     /* May be NULL. Called with each piece of the body, which is then not kept; false ends the call (ERR_CANCELLED). */
     bool (*piece)(void *arg, struct str bytes);
     /* May be NULL. Called now and then with how many bytes of the request's body have gone out. */
@@ -103,10 +116,14 @@ struct http_call {
     void *arg;
     struct http_call_state *state; /* the client's */
 };
-void http_client_send(struct http_client *c, struct http_call *call); /* done is never called from within */
+void http_client_send(struct http_client *c,
+                      struct http_call *call); /* done is never called from within */
 /* Requests that their owner holds back because others of his still wait here: counted as waiting, that is all. */
 void http_client_held_back(struct http_client *c, size_t n);
-bool http_call_has_left(const struct http_call *call); /* it is under way, and may reach the server even if it is cancelled */
-void http_client_cancel(struct http_client *c, struct http_call *call); /* done is not called; fine if not under way */
+bool http_call_has_left(
+    const struct http_call
+        *call); /* it is under way, and may reach the server even if it is cancelled */
+void http_client_cancel(struct http_client *c,
+                        struct http_call *call); /* done is not called; fine if not under way */
 
 #endif

@@ -45,14 +45,16 @@ static void explain_timeout(struct http_call_state *s, struct err *err)
     else if (s->has_dialed)
         err_set(err, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(dialed(s)));
     else
-        err_set(err, ERR_TIMEOUT, "dial tcp: lookup %.*s: i/o timeout", STR_ARG(http_url_hostname(&s->url)));
+        err_set(err, ERR_TIMEOUT, "dial tcp: lookup %.*s: i/o timeout",
+                STR_ARG(http_url_hostname(&s->url)));
 }
 
 static void explain_handshake(struct http_call_state *s, struct err *err)
 {
     if (has(s, "unexpected TLS packet"))
         err_set(err, ERR_IO, "http: server gave HTTP response to HTTPS client");
-    else if (has(s, "non-properly terminated") || has(s, "in the pull function") || has(s, "connection reset"))
+    else if (has(s, "non-properly terminated") || has(s, "in the pull function") ||
+             has(s, "connection reset"))
         err_set(err, ERR_IO, "EOF");
     else if (has(s, "fatal alert"))
         err_set(err, ERR_IO, "remote error: tls: handshake failure");
@@ -60,7 +62,8 @@ static void explain_handshake(struct http_call_state *s, struct err *err)
         err_set(err, ERR_IO, "tls: %s", s->error_text[0] ? s->error_text : "handshake failure");
 }
 
-static void write_end(struct http_call_state *s, CURLINFO ip_info, CURLINFO port_info, struct buf *out)
+static void write_end(struct http_call_state *s, CURLINFO ip_info, CURLINFO port_info,
+                      struct buf *out)
 {
     char *ip = NULL;
     long port = 0;
@@ -75,7 +78,8 @@ static void write_end(struct http_call_state *s, CURLINFO ip_info, CURLINFO port
 
 /* "read tcp 127.0.0.1:50312->127.0.0.1:80: read: connection reset by peer". The call may have dialed nothing itself: a
  * connection that was kept alive. */
-static void explain_stream(struct http_call_state *s, const char *verb, int fallback, struct err *err)
+static void explain_stream(struct http_call_state *s, const char *verb, int fallback,
+                           struct err *err)
 {
     struct buf b = { 0 };
     write_end(s, CURLINFO_LOCAL_IP, CURLINFO_LOCAL_PORT, &b);
@@ -106,11 +110,15 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         return;
     if (s->no_place) {
         static atomic_bool told;
-        err_set(err, ERR_LIMIT, "too many open files: the rest of the limit (ulimit -n) is kept for alerts and notifications");
+        err_set(err, ERR_LIMIT,
+                "too many open files: the rest of the limit (ulimit -n) is kept for alerts and "
+                "notifications");
         if (!atomic_exchange(&told, true))
-            log_warn("Descriptors run short: scrapes, discovery and remote write give way", LOG_ERR(err));
+            log_warn("Descriptors run short: scrapes, discovery and remote write give way",
+                     LOG_ERR(err));
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
-        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(http_url_hostname(&s->url)));
+        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host",
+                STR_ARG(http_url_hostname(&s->url)));
     } else if (code == CURLE_COULDNT_RESOLVE_PROXY) {
         err_set(err, ERR_IO, "dial tcp: lookup of the proxy: no such host");
         connect = true;
@@ -119,8 +127,10 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         connect = true;
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         explain_timeout(s, err);
-    } else if (code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_ISSUER_ERROR) { /* an HTTPS proxy's */
-        err_set(err, ERR_IO, "tls: failed to verify certificate: x509: certificate signed by unknown authority");
+    } else if (code == CURLE_PEER_FAILED_VERIFICATION ||
+               code == CURLE_SSL_ISSUER_ERROR) { /* an HTTPS proxy's */
+        err_set(err, ERR_IO,
+                "tls: failed to verify certificate: x509: certificate signed by unknown authority");
     } else if (code == CURLE_SSL_CONNECT_ERROR) {
         explain_handshake(s, err);
     } else if (code == CURLE_SSL_CERTPROBLEM) {
@@ -138,7 +148,8 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
     } else if (code == CURLE_PARTIAL_FILE) {
         err_set(err, ERR_IO, "unexpected EOF");
     } else if (code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_WEIRD_SERVER_REPLY) {
-        err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: malformed HTTP response");
+        err_set(err, ERR_IO,
+                "net/http: HTTP/1.x transport connection broken: malformed HTTP response");
     } else if (code == CURLE_WRITE_ERROR && s->stopped) {
         err_set(err, ERR_CANCELLED, "context canceled");
     } else {

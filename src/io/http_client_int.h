@@ -23,19 +23,20 @@ struct material_cache;
 struct material_cache *material_cache_new(struct fs *fs);
 void material_cache_free(struct material_cache *c);
 /* A reference to the content of `text`, or of the file; *out stays NULL if both are empty. */
-MUST_CHECK bool material_get(struct material_cache *c, struct str text, struct str file, struct material **out,
-                             struct err *err);
+MUST_CHECK bool material_get(struct material_cache *c, struct str text, struct str file,
+                             struct material **out, struct err *err);
 const char *material_path(const struct material *m); /* "/proc/self/fd/7" */
 void material_release(struct material_cache *c, struct material *m);
 
 /* Authorities of `text`, of the file, or of the system if both are empty; a reference. */
 struct trust;
-MUST_CHECK bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out,
-                          struct err *err);
+MUST_CHECK bool trust_get(struct material_cache *c, struct str text, struct str file,
+                          struct trust **out, struct err *err);
 const char *trust_label(const struct trust *t);
 void trust_release(struct trust *t);
 /* Is the session's peer one that may be called `name`? Errors as Go's, "tls: failed to verify certificate: …". */
-MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, struct str name, struct err *err);
+MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, struct str name,
+                             struct err *err);
 
 /* ---- Calls ---- */
 
@@ -45,9 +46,10 @@ struct host_queue { /* calls for one host; lives while it has any */
     char *key;
     TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
-    uint64_t hash;            /* for the client's memory of hosts */
-    size_t window;            /* calls it may have at once */
-    size_t finished, best;    /* calls that ended since the last look, and before the window last grew */
+    uint64_t hash; /* for the client's memory of hosts */
+    size_t window; /* calls it may have at once */
+    size_t finished,
+        best; /* calls that ended since the last look, and before the window last grew */
     struct host_queue *prev, *next; /* ring of those with waiting calls */
 };
 
@@ -57,7 +59,7 @@ struct http_call_state {
     struct http_client *client;
     struct http_call *call; /* NULL once cancelled inside libcurl */
     enum call_stage stage;
-    LIST_ENTRY(http_call_state) link; /* among all calls of the client, or its zombies */
+    LIST_ENTRY(http_call_state) link;      /* among all calls of the client, or its zombies */
     TAILQ_ENTRY(http_call_state) in_queue; /* of its host, or of a token */
     struct token *token;                   /* CALL_TOKEN: waited for */
     struct host_queue *host;
@@ -70,11 +72,11 @@ struct http_call_state {
     struct str url_text, referer;
     struct str failed_url; /* named in the error instead of url; empty: none */
     bool has_url;
-    bool cross_host;       /* redirected away from where the credentials belong */
+    bool cross_host; /* redirected away from where the credentials belong */
     unsigned redirects;
-    bool left;             /* a request of it has begun to go out */
-    bool again;            /* asked a second time: the connection that was kept alive had ended */
-    struct str authorization; /* OAuth's */
+    bool left;  /* a request of it has begun to go out */
+    bool again; /* asked a second time: the connection that was kept alive had ended */
+    struct str authorization;   /* OAuth's */
     struct curl_slist *secrets; /* that were sent in headers; in the arena */
 
     /* The transfer. */
@@ -90,7 +92,7 @@ struct http_call_state {
     struct curl_slist *resolve;
     CURLSH *share; /* a DNS cache of its own: what is told to this call is nobody else's business */
     struct str proxy_label; /* of what a tunnel was asked for with; empty: none */
-    struct addr dialed; /* the first address that was tried */
+    struct addr dialed;     /* the first address that was tried */
     bool has_dialed;
     char error_text[CURL_ERROR_SIZE];
 
@@ -117,11 +119,13 @@ struct http_client {
     struct loop *loop;
     CURLM *multi;
     struct loop_timer curl_timer, start_timer, window_timer;
-    bool look_due; /* the windows are looked at when the timer comes again, a turn of the loop later */
+    bool
+        look_due; /* the windows are looked at when the timer comes again, a turn of the loop later */
     bool in_curl;
-    bool gives_up; /* a transfer is being taken from libcurl: a connection that is closed now is that of one cut short */
+    bool
+        gives_up; /* a transfer is being taken from libcurl: a connection that is closed now is that of one cut short */
     struct map64 watches; /* of libcurl's sockets, by descriptor */
-    size_t held_back; /* by their owner */
+    size_t held_back;     /* by their owner */
     struct http_client_stats stats;
     unsigned connections_max;
     bool many_hosts;
@@ -134,7 +138,7 @@ struct http_client {
     LIST_HEAD(, http_call_state) calls, zombies; /* zombies: cancelled inside libcurl */
     struct map hosts;
     struct host_memory memory; /* who answered when last asked */
-    struct host_queue *ring; /* whose turn is next */
+    struct host_queue *ring;   /* whose turn is next */
     size_t active, waiting, open, open_peak;
     struct spares spare; /* what calls that are over left for the next */
 
@@ -159,13 +163,16 @@ void http_client_library_start(void); /* http_client_setup.c; once in a process 
 MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
 /* Tells libcurl where the proxy of another name is. After call_setup() if proxy_host is set. */
 void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_t count);
-bool call_may_be_stale(struct http_call_state *s); /* its connection was a kept one, and it has not been repeated for that */
+bool call_may_be_stale(
+    struct http_call_state
+        *s); /* its connection was a kept one, and it has not been repeated for that */
 /* Of one transfer: the handle is out of libcurl and reset, lists and materials go. */
 void call_teardown(struct http_call_state *s);
-MUST_CHECK bool read_credential(struct arena *a, struct str inline_text, struct str file, struct str *out,
-                                struct err *err);
+MUST_CHECK bool read_credential(struct arena *a, struct str inline_text, struct str file,
+                                struct str *out, struct err *err);
 
-struct str call_answer_header(const struct http_call_state *s, struct str name); /* the first; p is NULL if there is none */
+struct str call_answer_header(const struct http_call_state *s,
+                              struct str name); /* the first; p is NULL if there is none */
 
 /* http_client_error.c: the reason of a failed transfer in Go's words. */
 void call_explain(struct http_call_state *s, CURLcode code, struct err *err);

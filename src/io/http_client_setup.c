@@ -24,7 +24,8 @@ enum {
     HEADERS_BYTES_MAX = 1024 * 1024, /* of an answer, as Go's Transport */
     DISCARD_BYTES_MAX = 64 * 1024,   /* of the body of a redirect */
     CONNECT_TIMEOUT_S = 30,
-    SMALL_BYTES_MAX = 64 * 1024, SMALL_BUFFER_BYTES = 4096, /* short answers need no 16 KiB of buffer a call */
+    SMALL_BYTES_MAX = 64 * 1024,
+    SMALL_BUFFER_BYTES = 4096,      /* short answers need no 16 KiB of buffer a call */
     LARGE_BUFFER_BYTES = 64 * 1024, /* long ones are read in fewer pieces */
     ENDLESS_PROBE_S = 10,           /* of silence */
     ENDLESS_GONE_MS = 30000,        /* without an answer to probes or data */
@@ -50,7 +51,8 @@ void http_client_library_start(void)
     ASSERT(rc == CURLE_OK);
 }
 
-bool read_credential(struct arena *a, struct str inline_text, struct str file, struct str *out, struct err *err)
+bool read_credential(struct arena *a, struct str inline_text, struct str file, struct str *out,
+                     struct err *err)
 {
     if (file.n == 0 || inline_text.n) {
         *out = inline_text;
@@ -86,14 +88,17 @@ static struct str as_secret(struct http_call_state *s, struct str text)
     return text;
 }
 
-static bool add_header(struct http_call_state *s, struct curl_slist **list, struct str name, struct str value,
-                       struct err *err)
+static bool add_header(struct http_call_state *s, struct curl_slist **list, struct str name,
+                       struct str value, struct err *err)
 {
     if (!http_header_name_valid(name))
-        return err_set(err, ERR_INVALID, "net/http: invalid header field name \"%.*s\"", STR_ARG(name));
+        return err_set(err, ERR_INVALID, "net/http: invalid header field name \"%.*s\"",
+                       STR_ARG(name));
     if (!http_header_value_valid(value))
-        return err_set(err, ERR_INVALID, "net/http: invalid header field value for \"%.*s\"", STR_ARG(name));
-    if (str_eq_nocase(name, STR("Authorization"))) /* what follows the scheme; all, if there is none */
+        return err_set(err, ERR_INVALID, "net/http: invalid header field value for \"%.*s\"",
+                       STR_ARG(name));
+    if (str_eq_nocase(name,
+                      STR("Authorization"))) /* what follows the scheme; all, if there is none */
         as_secret(s, str_from(value, str_find_byte(value, ' ') + 1));
     struct str separator = value.n ? STR(": ") : STR(";");
     append(s, list, arena_concat(&s->arena, (struct str[]){ name, separator, value }, 3).p);
@@ -126,7 +131,8 @@ static bool add_own_headers(struct http_call_state *s, struct err *err)
     bool body_dropped = s->redirects > 0 && s->body.n == 0 && call->body.n > 0;
     for (size_t i = 0; i < call->headers_count; i++) {
         const struct http_header *h = &call->headers[i];
-        if ((s->cross_host && is_secret_header(h->name)) || (body_dropped && is_body_header(h->name)) ||
+        if ((s->cross_host && is_secret_header(h->name)) ||
+            (body_dropped && is_body_header(h->name)) ||
             str_eq_nocase(h->name, STR("Content-Length")))
             continue;
         if (!add_header(s, &s->headers, h->name, h->value, err))
@@ -135,7 +141,8 @@ static bool add_own_headers(struct http_call_state *s, struct err *err)
     return true;
 }
 
-static bool add_configured_headers(struct http_call_state *s, const struct http_client_config *c, struct err *err)
+static bool add_configured_headers(struct http_call_state *s, const struct http_client_config *c,
+                                   struct err *err)
 {
     for (size_t i = 0; i < c->http_headers_count; i++) {
         const struct http_header_config *h = &c->http_headers[i];
@@ -161,7 +168,8 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
     return true;
 }
 
-static bool add_basic(struct http_call_state *s, struct str user, struct str password, struct err *err)
+static bool add_basic(struct http_call_state *s, struct str user, struct str password,
+                      struct err *err)
 {
     struct buf b = { 0 };
     http_basic_write(&b, user, as_secret(s, password));
@@ -171,21 +179,25 @@ static bool add_basic(struct http_call_state *s, struct str user, struct str pas
     return ok;
 }
 
-static bool add_authorization(struct http_call_state *s, const struct http_client_config *c, struct err *err)
+static bool add_authorization(struct http_call_state *s, const struct http_client_config *c,
+                              struct err *err)
 {
     struct str user, secret;
     if (s->authorization.n && !s->cross_host)
         return add_header(s, &s->headers, STR("Authorization"), s->authorization, err);
     if (given(s->call, STR("Authorization")))
         return true;
-    if (s->url.has_user) /* before what is configured, which may be the global block that is meant for other hosts */
+    if (s->url
+            .has_user) /* before what is configured, which may be the global block that is meant for other hosts */
         return add_basic(s, s->url.user, s->url.password, err);
     if (c && c->authorization && !s->cross_host) {
-        if (!read_credential(&s->arena, c->authorization->credentials, c->authorization->credentials_file, &secret, err))
+        if (!read_credential(&s->arena, c->authorization->credentials,
+                             c->authorization->credentials_file, &secret, err))
             return err_wrap(err, "unable to read authorization credentials");
         struct str type = c->authorization->type.n ? c->authorization->type : STR("Bearer");
         return add_header(s, &s->headers, STR("Authorization"),
-                          arena_printf(&s->arena, "%.*s %.*s", STR_ARG(type), STR_ARG(secret)), err);
+                          arena_printf(&s->arena, "%.*s %.*s", STR_ARG(type), STR_ARG(secret)),
+                          err);
     }
     if (c && c->basic_auth && !s->cross_host) {
         const struct http_basic_auth *b = c->basic_auth;
@@ -198,15 +210,18 @@ static bool add_authorization(struct http_call_state *s, const struct http_clien
     return true;
 }
 
-static bool add_headers(struct http_call_state *s, const struct http_client_config *c, struct err *err)
+static bool add_headers(struct http_call_state *s, const struct http_client_config *c,
+                        struct err *err)
 {
     const struct http_call *call = s->call;
-    if (!add_own_headers(s, err) || !add_authorization(s, c, err) || (c && !add_configured_headers(s, c, err)))
+    if (!add_own_headers(s, err) || !add_authorization(s, c, err) ||
+        (c && !add_configured_headers(s, c, err)))
         return false;
     if (!given(call, STR("User-Agent")) && s->client->user_agent.n &&
         !add_header(s, &s->headers, STR("User-Agent"), s->client->user_agent, err))
         return false;
-    if (s->referer.n && !given(call, STR("Referer")) && !add_header(s, &s->headers, STR("Referer"), s->referer, err))
+    if (s->referer.n && !given(call, STR("Referer")) &&
+        !add_header(s, &s->headers, STR("Referer"), s->referer, err))
         return false;
     if (!given(call, STR("Accept")))
         append(s, &s->headers, "Accept:");
@@ -232,8 +247,10 @@ static long min_version(int v)
 static long max_version(int v)
 {
     static const long versions[] = {
-        [HTTP_TLS_DEFAULT] = CURL_SSLVERSION_MAX_DEFAULT, [HTTP_TLS_10] = CURL_SSLVERSION_MAX_TLSv1_0,
-        [HTTP_TLS_11] = CURL_SSLVERSION_MAX_TLSv1_1,      [HTTP_TLS_12] = CURL_SSLVERSION_MAX_TLSv1_2,
+        [HTTP_TLS_DEFAULT] = CURL_SSLVERSION_MAX_DEFAULT,
+        [HTTP_TLS_10] = CURL_SSLVERSION_MAX_TLSv1_0,
+        [HTTP_TLS_11] = CURL_SSLVERSION_MAX_TLSv1_1,
+        [HTTP_TLS_12] = CURL_SSLVERSION_MAX_TLSv1_2,
         [HTTP_TLS_13] = CURL_SSLVERSION_MAX_TLSv1_3,
     };
     ASSERT(v >= 0 && v < (int)ARRAY_LEN(versions));
@@ -258,14 +275,16 @@ static bool fits_url(struct str name)
 
 /* libcurl takes the name for SNI and verification from the URL: so the URL gets the configured name, CONNECT_TO the real
  * host, and the Host header the original text. */
-static bool rename_host(struct http_call_state *s, struct str name, struct http_url *u, struct err *err)
+static bool rename_host(struct http_call_state *s, struct str name, struct http_url *u,
+                        struct err *err)
 {
     struct str port = http_url_port(&s->url), host = host_to_dial(s);
     if (port.n == 0)
         port = STR("443");
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
-    struct str where = arena_printf(&s->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port), v6 ? "[" : "",
-                                    STR_ARG(host), v6 ? "]" : "", STR_ARG(port));
+    struct str where =
+        arena_printf(&s->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port),
+                     v6 ? "[" : "", STR_ARG(host), v6 ? "]" : "", STR_ARG(port));
     append(s, &s->connect_to, where.p);
     u->host = arena_printf(&s->arena, "%.*s:%.*s", STR_ARG(name), STR_ARG(port));
     return given(s->call, STR("Host")) || add_header(s, &s->headers, STR("Host"), s->url.host, err);
@@ -286,7 +305,8 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
         return CURL_PREREQFUNC_ABORT;
     s->left = true;
     mono_ms answered_by = mono_add(loop_now(s->client->loop), s->call->answer_ms);
-    if (s->call->answer_ms && timer_is_armed(&s->deadline.entry) && mono_before(s->deadline.entry.deadline, answered_by))
+    if (s->call->answer_ms && timer_is_armed(&s->deadline.entry) &&
+        mono_before(s->deadline.entry.deadline, answered_by))
         loop_timer_at(s->client->loop, &s->deadline, answered_by);
     return CURL_PREREQFUNC_OK;
 }
@@ -310,7 +330,8 @@ static int before_tls_request(void *arg, char *remote, char *local, int remote_p
     return CURL_PREREQFUNC_ABORT;
 }
 
-static bool get_client_certificate(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
+static bool get_client_certificate(struct http_call_state *s, const struct http_tls_config *t,
+                                   struct err *err)
 {
     struct material_cache *cache = s->client->materials;
     if (s->materials[CALL_CERTIFICATE] || s->materials[CALL_KEY])
@@ -326,19 +347,25 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
     struct material_cache *cache = s->client->materials;
     CURL *e = s->easy;
     if (t->min_version && t->max_version && t->min_version > t->max_version)
-        return err_set(err, ERR_INVALID, "tls_config.max_version must be greater than or equal to tls_config.min_version "
-                                         "if both are specified");
+        return err_set(
+            err, ERR_INVALID,
+            "tls_config.max_version must be greater than or equal to tls_config.min_version "
+            "if both are specified");
     if (!t->insecure_skip_verify && !trust_get(cache, t->ca, t->ca_file, &s->trust, err))
-        return t->ca_file.n && err->code != ERR_INVALID ? err_wrap(err, "unable to read CA cert") : false;
+        return t->ca_file.n && err->code != ERR_INVALID ? err_wrap(err, "unable to read CA cert")
+                                                        : false;
     if (!get_client_certificate(s, t, err))
         return false;
     curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L); /* before_tls_request() does that */
     curl_easy_setopt(e, CURLOPT_SSL_VERIFYHOST, 0L);
-    curl_easy_setopt(e, CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session would show no chain */
+    curl_easy_setopt(e, CURLOPT_SSL_SESSIONID_CACHE,
+                     0L); /* a resumed session would show no chain */
     curl_easy_setopt(e, CURLOPT_CAINFO, NULL);
-    curl_easy_setopt(e, CURLOPT_CAPATH, arena_printf(&s->arena, "%s%.*s/%.*s", s->trust ? trust_label(s->trust) : "/insecure",
-                                                     STR_ARG(s->proxy_label), STR_ARG(t->server_name))
-                                            .p);
+    curl_easy_setopt(e, CURLOPT_CAPATH,
+                     arena_printf(&s->arena, "%s%.*s/%.*s",
+                                  s->trust ? trust_label(s->trust) : "/insecure",
+                                  STR_ARG(s->proxy_label), STR_ARG(t->server_name))
+                         .p);
     if (s->trust)
         curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_tls_request);
     if (s->materials[CALL_CERTIFICATE]) {
@@ -347,7 +374,8 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
     }
     if (s->materials[CALL_KEY])
         curl_easy_setopt(e, CURLOPT_SSLKEY, material_path(s->materials[CALL_KEY]));
-    curl_easy_setopt(e, CURLOPT_SSLVERSION, min_version(t->min_version) | max_version(t->max_version));
+    curl_easy_setopt(e, CURLOPT_SSLVERSION,
+                     min_version(t->min_version) | max_version(t->max_version));
     return true;
 }
 
@@ -359,16 +387,20 @@ static const char *material_name(const struct http_call_state *s, enum call_mate
 }
 
 /* TLS to the proxy itself: by the same block as TLS to the server, as Go's Transport does. libcurl verifies this one. */
-static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
+static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_config *t,
+                          struct err *err)
 {
     CURL *e = s->easy;
     curl_easy_setopt(e, CURLOPT_PROXY_SSL_VERIFYPEER, t->insecure_skip_verify ? 0L : 1L);
     curl_easy_setopt(e, CURLOPT_PROXY_SSL_VERIFYHOST, t->insecure_skip_verify ? 0L : 2L);
-    curl_easy_setopt(e, CURLOPT_PROXY_SSLVERSION, min_version(t->min_version) | max_version(t->max_version));
-    if (!material_get(s->client->materials, t->ca, t->ca_file, &s->materials[CALL_PROXY_AUTHORITIES], err))
+    curl_easy_setopt(e, CURLOPT_PROXY_SSLVERSION,
+                     min_version(t->min_version) | max_version(t->max_version));
+    if (!material_get(s->client->materials, t->ca, t->ca_file,
+                      &s->materials[CALL_PROXY_AUTHORITIES], err))
         return err_wrap(err, "unable to read CA cert");
     if (s->materials[CALL_PROXY_AUTHORITIES]) {
-        curl_easy_setopt(e, CURLOPT_PROXY_CAINFO, material_path(s->materials[CALL_PROXY_AUTHORITIES]));
+        curl_easy_setopt(e, CURLOPT_PROXY_CAINFO,
+                         material_path(s->materials[CALL_PROXY_AUTHORITIES]));
         curl_easy_setopt(e, CURLOPT_PROXY_CAPATH, NULL);
     }
     if (!get_client_certificate(s, t, err))
@@ -379,17 +411,19 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
         curl_easy_setopt(e, CURLOPT_PROXY_SSLKEY, material_path(s->materials[CALL_KEY]));
     /* Looking for a connection to reuse for a plain URL, libcurl 7.88 compares what is set for the server's TLS instead of
      * the proxy's: so that tells the difference. For https:// set_tls() replaces it, and both are compared. */
-    curl_easy_setopt(e, CURLOPT_CAPATH, arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s", STR_ARG(s->proxy_host),
-                                                     t->insecure_skip_verify, t->min_version, t->max_version,
-                                                     material_name(s, CALL_PROXY_AUTHORITIES),
-                                                     material_name(s, CALL_CERTIFICATE), material_name(s, CALL_KEY))
-                                            .p);
+    curl_easy_setopt(e, CURLOPT_CAPATH,
+                     arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s",
+                                  STR_ARG(s->proxy_host), t->insecure_skip_verify, t->min_version,
+                                  t->max_version, material_name(s, CALL_PROXY_AUTHORITIES),
+                                  material_name(s, CALL_CERTIFICATE), material_name(s, CALL_KEY))
+                         .p);
     return true;
 }
 
 /* Go's Transport calls a proxy over TLS by tls_config.server_name, too, if there is one: SNI and certificate. libcurl knows
  * one name for that and for the address: it is given the configured one, and later (call_place_proxy()) where that is. */
-static bool rename_proxy(struct http_call_state *s, struct str name, struct str *proxy, struct err *err)
+static bool rename_proxy(struct http_call_state *s, struct str name, struct str *proxy,
+                         struct err *err)
 {
     struct http_url u;
     struct buf b = { 0 };
@@ -398,7 +432,8 @@ static bool rename_proxy(struct http_call_state *s, struct str name, struct str 
     struct str port = http_url_port(&u);
     uint64_t number = 443;
     if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
-        return err_set(err, ERR_INVALID, "proxyconnect tcp: dial tcp: address %.*s: invalid port", STR_ARG(port));
+        return err_set(err, ERR_INVALID, "proxyconnect tcp: dial tcp: address %.*s: invalid port",
+                       STR_ARG(port));
     s->proxy_host = http_url_hostname(&u);
     s->proxy_port = (uint16_t)number;
     s->proxy_name = name;
@@ -448,15 +483,16 @@ static void label_tunnel(struct http_call_state *s, struct str proxy)
     s->proxy_label = arena_printf(&s->arena, "/%016llx", (unsigned long long)head);
 }
 
-static bool set_proxy(struct http_call_state *s, const struct http_proxy_config *p, const struct http_tls_config *tls,
-                      struct err *err)
+static bool set_proxy(struct http_call_state *s, const struct http_proxy_config *p,
+                      const struct http_tls_config *tls, struct err *err)
 {
     struct str proxy = STR_EMPTY;
     if (p && p->proxy_from_environment) {
         if (!http_proxy_for(&s->arena, &s->client->env_proxy, &s->url, &proxy, err))
             return false;
     } else if (p && p->proxy_url.n) {
-        const struct http_proxy_rules rules = { .http_proxy = p->proxy_url, .https_proxy = p->proxy_url,
+        const struct http_proxy_rules rules = { .http_proxy = p->proxy_url,
+                                                .https_proxy = p->proxy_url,
                                                 .no_proxy = p->no_proxy };
         if (p->no_proxy.n == 0)
             proxy = p->proxy_url; /* without exceptions localhost goes through it as well */
@@ -466,7 +502,8 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
     const struct str asked = proxy;
     s->proxied = proxy.n > 0;
     s->proxy_label = s->proxy_host = STR_EMPTY;
-    if (str_starts(proxy, STR("https://")) && tls->server_name.n && !rename_proxy(s, tls->server_name, &proxy, err))
+    if (str_starts(proxy, STR("https://")) && tls->server_name.n &&
+        !rename_proxy(s, tls->server_name, &proxy, err))
         return false;
     if (str_starts(proxy, STR("socks5://"))) /* names are resolved by the proxy, as Go does */
         proxy = arena_printf(&s->arena, "socks5h%.*s", STR_ARG(str_from(proxy, 6)));
@@ -524,7 +561,8 @@ static struct str status_text_of(struct http_call_state *s, struct str line)
 {
     struct str text = http_answer_status_text(line);
     int64_t status;
-    if (str_starts(line, STR("HTTP/1")) || !num_parse_i64(str_trim(text), 10, &status) || status < 100 || status > 999)
+    if (str_starts(line, STR("HTTP/1")) || !num_parse_i64(str_trim(text), 10, &status) ||
+        status < 100 || status > 999)
         return arena_str(&s->arena, text);
     return arena_printf(&s->arena, "%d %.*s", (int)status, STR_ARG(http_status_text((int)status)));
 }
@@ -547,22 +585,25 @@ static size_t on_header(char *p, size_t size, size_t count, void *arg)
         curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &s->head_status);
         if (s->head_status != 408 || !call_may_be_stale(s))
             return all;
-        s->head_status = 0; /* what some servers say before they end an idle connection; libcurl leaves it there for the next call */
+        s->head_status =
+            0; /* what some servers say before they end an idle connection; libcurl leaves it there for the next call */
         return 0;
     }
-    if (ascii_is_space(line.p[0]) && s->answer_headers_count) { /* goes on with the header before it */
+    if (ascii_is_space(line.p[0]) &&
+        s->answer_headers_count) { /* goes on with the header before it */
         struct str *value = &s->answer_headers[s->answer_headers_count - 1].value;
         s->answer_headers_bytes += value->n;
-        *value = str_trim(arena_concat(&s->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
+        *value = str_trim(
+            arena_concat(&s->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
         return all;
     }
     size_t colon = str_find_byte(line, ':');
     if (colon == STR_NPOS || colon == 0)
         return all;
     MEM_RESERVE(s->answer_headers, s->answer_headers_capacity, s->answer_headers_count + 1);
-    s->answer_headers[s->answer_headers_count++] = (struct http_header){
-        arena_str(&s->arena, str_sub(line, 0, colon)), arena_str(&s->arena, str_trim(str_from(line, colon + 1)))
-    };
+    s->answer_headers[s->answer_headers_count++] =
+        (struct http_header){ arena_str(&s->arena, str_sub(line, 0, colon)),
+                              arena_str(&s->arena, str_trim(str_from(line, colon + 1))) };
     return all;
 }
 
@@ -607,7 +648,8 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
     return s->cut ? 0 : n;
 }
 
-static int on_progress(void *arg, curl_off_t down_all, curl_off_t down, curl_off_t up_all, curl_off_t up)
+static int on_progress(void *arg, curl_off_t down_all, curl_off_t down, curl_off_t up_all,
+                       curl_off_t up)
 {
     const struct http_call_state *s = arg;
     (void)down_all, (void)down, (void)up_all;
@@ -630,7 +672,8 @@ static void set_method(struct http_call_state *s)
         curl_easy_setopt(e, CURLOPT_NOBODY, 1L);
         return;
     }
-    if (s->body.n || str_eq(s->method, STR("POST")) || str_eq(s->method, STR("PUT")) || str_eq(s->method, STR("PATCH"))) {
+    if (s->body.n || str_eq(s->method, STR("POST")) || str_eq(s->method, STR("PUT")) ||
+        str_eq(s->method, STR("PATCH"))) {
         curl_easy_setopt(e, CURLOPT_POST, 1L);
         curl_easy_setopt(e, CURLOPT_POSTFIELDS, s->body.n ? s->body.p : "");
         curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)s->body.n);
@@ -665,7 +708,9 @@ bool call_setup(struct http_call_state *s, struct err *err)
     }
     curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L); /* else ending a call waits for its name's look-up, and the whole loop with it */
+    curl_easy_setopt(
+        e, CURLOPT_QUICK_EXIT,
+        1L); /* else ending a call waits for its name's look-up, and the whole loop with it */
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(e, CURLOPT_TCP_KEEPALIVE, 1L);
@@ -673,8 +718,9 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_FOLLOWLOCATION, 0L);
     curl_easy_setopt(e, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
     curl_easy_setopt(e, CURLOPT_HEADEROPT, (long)CURLHEADER_SEPARATE);
-    curl_easy_setopt(e, CURLOPT_HTTP_VERSION,
-                     (long)(!c || c->enable_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
+    curl_easy_setopt(
+        e, CURLOPT_HTTP_VERSION,
+        (long)(!c || c->enable_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_DATA, s);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket);
@@ -702,7 +748,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
     if (str_eq(u.scheme, STR("https")) && !set_tls(s, tls, err))
         return false;
-    if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) && !rename_host(s, tls->server_name, &u, err))
+    if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) &&
+        !rename_host(s, tls->server_name, &u, err))
         return false;
     curl_easy_setopt(e, CURLOPT_HTTPHEADER, s->headers);
     if (s->connect_to)

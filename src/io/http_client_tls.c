@@ -116,7 +116,8 @@ static void destroy_trust(struct item *item)
 struct material_cache *material_cache_new(struct fs *fs)
 {
     struct material_cache *c = MEM_NEW(struct material_cache);
-    *c = (struct material_cache){ fs, .materials.destroy = destroy_material, .trusts.destroy = destroy_trust };
+    *c = (struct material_cache){ fs, .materials.destroy = destroy_material,
+                                  .trusts.destroy = destroy_trust };
     return c;
 }
 
@@ -144,8 +145,8 @@ void material_cache_free(struct material_cache *c)
     mem_free(c);
 }
 
-static struct material *add(struct material_cache *c, struct str text, const uint8_t digest[SHA256_BYTES],
-                            struct err *err)
+static struct material *add(struct material_cache *c, struct str text,
+                            const uint8_t digest[SHA256_BYTES], struct err *err)
 {
     if (c->materials.count >= IDLE_MAX)
         evict_material(c);
@@ -166,7 +167,8 @@ static struct material *add(struct material_cache *c, struct str text, const uin
     return shelve(&c->materials, &m->item);
 }
 
-static bool get_text(struct material_cache *c, struct str text, struct material **out, struct err *err)
+static bool get_text(struct material_cache *c, struct str text, struct material **out,
+                     struct err *err)
 {
     uint8_t digest[SHA256_BYTES];
     hash_sha256(text, digest);
@@ -200,7 +202,8 @@ static bool read_file(struct material_cache *c, struct str path, struct buf *out
     return true;
 }
 
-bool material_get(struct material_cache *c, struct str text, struct str file, struct material **out, struct err *err)
+bool material_get(struct material_cache *c, struct str text, struct str file, struct material **out,
+                  struct err *err)
 {
     if (text.n)
         return get_text(c, text, out, err);
@@ -230,7 +233,8 @@ void material_release(struct material_cache *c, struct material *m)
 
 /* libcurl gives nobody its session before the handshake, and takes no priority string. This is what it calls with both, once for each
  * connection; the program's definition goes before the library's, and does the same and a little more. */
-int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities, const char **err_pos)
+int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities,
+                               const char **err_pos)
 {
     gnutls_priority_t parsed;
     struct buf text = { 0 };
@@ -250,8 +254,8 @@ int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities,
 
 /* ---- Trust ---- */
 
-static struct trust *add_trust(struct material_cache *c, struct str pem, const uint8_t digest[SHA256_BYTES],
-                               struct err *err)
+static struct trust *add_trust(struct material_cache *c, struct str pem,
+                               const uint8_t digest[SHA256_BYTES], struct err *err)
 {
     struct trust *t = MEM_NEW(struct trust);
     int rc = gnutls_x509_trust_list_init(&t->list, 0);
@@ -271,7 +275,8 @@ static struct trust *add_trust(struct material_cache *c, struct str pem, const u
     return shelve(&c->trusts, &t->item);
 }
 
-bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out, struct err *err)
+bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out,
+               struct err *err)
 {
     uint8_t digest[SHA256_BYTES] = { 0 };
     struct buf b = { 0 };
@@ -307,27 +312,32 @@ void trust_release(struct trust *t)
 
 enum { CHAIN_MAX = 16 };
 
-static bool verify_chain(const struct trust *t, gnutls_session_t session, struct str name, struct err *err)
+static bool verify_chain(const struct trust *t, gnutls_session_t session, struct str name,
+                         struct err *err)
 {
     unsigned count = 0, status = 0, imported = 0;
     const gnutls_datum_t *chain = gnutls_certificate_get_peers(session, &count);
     gnutls_x509_crt_t crts[CHAIN_MAX];
     char purpose[] = GNUTLS_KP_TLS_WWW_SERVER;
-    gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID, .data = (unsigned char *)purpose };
+    gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
+                                   .data = (unsigned char *)purpose };
     bool ok = chain && count > 0 && count <= CHAIN_MAX;
     for (; ok && imported < count; imported++) {
         ok = gnutls_x509_crt_init(&crts[imported]) == 0;
-        if (ok && gnutls_x509_crt_import(crts[imported], &chain[imported], GNUTLS_X509_FMT_DER) != 0) {
+        if (ok &&
+            gnutls_x509_crt_import(crts[imported], &chain[imported], GNUTLS_X509_FMT_DER) != 0) {
             gnutls_x509_crt_deinit(crts[imported]);
             ok = false;
             break;
         }
     }
-    ok = ok && gnutls_x509_trust_list_verify_crt2(t->list, crts, imported, &data, 1, 0, &status, NULL) == 0;
+    ok = ok && gnutls_x509_trust_list_verify_crt2(t->list, crts, imported, &data, 1, 0, &status,
+                                                  NULL) == 0;
     while (imported > 0)
         gnutls_x509_crt_deinit(crts[--imported]);
     if (!ok)
-        return err_set(err, ERR_IO, "tls: failed to verify certificate: x509: certificate is not valid");
+        return err_set(err, ERR_IO,
+                       "tls: failed to verify certificate: x509: certificate is not valid");
     return tls_judge_server(session, status, name, err);
 }
 

@@ -49,7 +49,8 @@ static struct str_list copy_list(struct arena *a, const struct str_list *l)
 
 static void copy_tls(struct arena *a, struct http_tls_config *t)
 {
-    struct str *const texts[] = { &t->ca, &t->cert, &t->key, &t->ca_file, &t->cert_file, &t->key_file, &t->server_name };
+    struct str *const texts[] = { &t->ca,        &t->cert,     &t->key,        &t->ca_file,
+                                  &t->cert_file, &t->key_file, &t->server_name };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         copy_str(a, texts[i]);
 }
@@ -129,10 +130,12 @@ static void fetched(void *arg, const struct http_result *r);
 static void fetch(struct token *t, struct str form)
 {
     size_t n = 0;
-    t->headers[n++] = (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
+    t->headers[n++] =
+        (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
     if (!oauth_is_jwt(&t->oauth) && !t->in_params)
-        t->headers[n++] = (struct http_header){ STR("Authorization"),
-                                                oauth_authorization(&t->arena, &t->oauth, t->secret) };
+        t->headers[n++] =
+            (struct http_header){ STR("Authorization"),
+                                  oauth_authorization(&t->arena, &t->oauth, t->secret) };
     t->call = (struct http_call){
         .method = STR("POST"),
         .url = t->oauth.token_url,
@@ -157,8 +160,11 @@ static void fetched(void *arg, const struct http_result *r)
     struct err err = r->err;
     t->fetching = false;
     bool ok = r->arrived && r->err.code == ERR_NONE &&
-              oauth_parse(&t->arena, r->status, http_header_get(r->headers, r->headers_count, STR("Content-Type")), r->body, &token, &err);
-    if (!ok && r->arrived && !t->in_params && !oauth_is_jwt(&t->oauth)) { /* servers differ: try the other way once */
+              oauth_parse(&t->arena, r->status,
+                          http_header_get(r->headers, r->headers_count, STR("Content-Type")),
+                          r->body, &token, &err);
+    if (!ok && r->arrived && !t->in_params &&
+        !oauth_is_jwt(&t->oauth)) { /* servers differ: try the other way once */
         t->in_params = true;
         fetch(t, oauth_client_form(&t->arena, &t->oauth, t->secret, true));
         return;
@@ -175,7 +181,8 @@ static void fetched(void *arg, const struct http_result *r)
     hand_out(t, NULL);
 }
 
-static bool make_form(struct token *t, const struct http_oauth2_config *o, struct str *form, struct err *err)
+static bool make_form(struct token *t, const struct http_oauth2_config *o, struct str *form,
+                      struct err *err)
 {
     if (!oauth_is_jwt(o)) {
         *form = oauth_client_form(&t->arena, o, t->secret, false);
@@ -189,8 +196,8 @@ static bool make_form(struct token *t, const struct http_oauth2_config *o, struc
     return oauth_jwt_form(&t->arena, o, t->secret, clock_wall(), str_c(id), form, err);
 }
 
-static struct token *token_new(struct http_client *c, const struct http_oauth2_config *o, struct str key,
-                               struct str secret, struct err *err)
+static struct token *token_new(struct http_client *c, const struct http_oauth2_config *o,
+                               struct str key, struct str secret, struct err *err)
 {
     struct token *t = MEM_NEW(struct token);
     struct str form;
@@ -200,7 +207,9 @@ static struct token *token_new(struct http_client *c, const struct http_oauth2_c
     t->secret = arena_str(&t->arena, secret);
     TAILQ_INIT(&t->waiters);
     t->oauth = *o;
-    t->config = (struct http_client_config){ .follow_redirects = true, .enable_http2 = true, .tls_config = o->tls_config,
+    t->config = (struct http_client_config){ .follow_redirects = true,
+                                             .enable_http2 = true,
+                                             .tls_config = o->tls_config,
                                              .proxy = o->proxy };
     copy_tls(&t->arena, &t->config.tls_config);
     copy_proxy(&t->arena, &t->config.proxy);
@@ -223,14 +232,16 @@ enum token_answer token_get(struct http_call_state *s, struct err *err)
     struct str secret;
     bool jwt = oauth_is_jwt(o), ok;
     if (jwt)
-        ok = read_credential(&s->arena, o->client_certificate_key, o->client_certificate_key_file, &secret, err);
+        ok = read_credential(&s->arena, o->client_certificate_key, o->client_certificate_key_file,
+                             &secret, err);
     else
         ok = read_credential(&s->arena, o->client_secret, o->client_secret_file, &secret, err);
     if (!ok) {
         err_wrap(err, "unable to read oauth2 client secret");
         return TOKEN_FAIL;
     }
-    if (jwt && secret.n == 0) { /* a client without a secret is a public one, or known by its certificate */
+    if (jwt && secret.n ==
+                   0) { /* a client without a secret is a public one, or known by its certificate */
         err_set(err, ERR_INVALID, "oauth2 client certificate key is required");
         return TOKEN_FAIL;
     }

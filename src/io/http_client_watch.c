@@ -24,8 +24,8 @@
 struct watch {
     struct http_client *client;
     curl_socket_t fd;
-    uint64_t cookie;        /* of the socket that was opened for a connection; 0: another descriptor */
-    bool connected;         /* it was looked at: libcurl will not close it without telling */
+    uint64_t cookie; /* of the socket that was opened for a connection; 0: another descriptor */
+    bool connected;  /* it was looked at: libcurl will not close it without telling */
     struct loop_poll *poll; /* NULL: OPENED */
     unsigned events;        /* that the loop looks for */
     bool idle;
@@ -80,7 +80,8 @@ static void drop_unsent(int fd)
 {
     int unacknowledged = 0;
     if (ioctl(fd, TIOCOUTQ, &unacknowledged) == 0 && unacknowledged > 0)
-        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
+                         sizeof(struct linger));
 }
 
 int http_watch_close(void *client, curl_socket_t fd)
@@ -150,7 +151,8 @@ void http_watches_free(struct http_client *c)
 {
     size_t cursor = 0;
     struct watch *w;
-    while ((w = map64_next(&c->watches, &cursor)) != NULL) { /* of sockets that libcurl closed by itself */
+    while ((w = map64_next(&c->watches, &cursor)) !=
+           NULL) { /* of sockets that libcurl closed by itself */
         stop_looking(w);
         mem_free(w);
     }

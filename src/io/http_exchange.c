@@ -28,9 +28,12 @@
 
 static struct gauge connections;
 static struct counter requests, unauthorized;
-METRIC_OF_PROCESS(GAUGE, connections, "tocsin_http_server_connections", "Client connections that are open.");
-METRIC_OF_PROCESS(COUNTER, requests, "tocsin_http_server_requests_total", "HTTP requests received on all listeners.");
-METRIC_OF_PROCESS(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total", "HTTP requests rejected because of missing or wrong credentials.");
+METRIC_OF_PROCESS(GAUGE, connections, "tocsin_http_server_connections",
+                  "Client connections that are open.");
+METRIC_OF_PROCESS(COUNTER, requests, "tocsin_http_server_requests_total",
+                  "HTTP requests received on all listeners.");
+METRIC_OF_PROCESS(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total",
+                  "HTTP requests rejected because of missing or wrong credentials.");
 
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* as Go's server */
@@ -158,7 +161,8 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
 {
     struct http_server *s = w->server;
     struct arrival arrival;
-    const union MHD_ConnectionInfo *info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
     memcpy(&arrival, info->client_addr, sizeof arrival);
     note_taken(w, &arrival);
     if (arrival.pulse)
@@ -242,7 +246,8 @@ static void conn_close(struct worker *w, void **context)
     mem_free(c);
 }
 
-void conn_notify(void *arg, struct MHD_Connection *mhd, void **context, enum MHD_ConnectionNotificationCode code)
+void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
+                 enum MHD_ConnectionNotificationCode code)
 {
     if (code == MHD_CONNECTION_NOTIFY_STARTED)
         conn_open(arg, mhd, context);
@@ -252,7 +257,8 @@ void conn_notify(void *arg, struct MHD_Connection *mhd, void **context, enum MHD
 
 static struct conn *conn_of(struct MHD_Connection *mhd)
 {
-    const union MHD_ConnectionInfo *info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
     ASSERT(info && info->socket_context);
     return info->socket_context;
 }
@@ -359,7 +365,8 @@ void answer_work(struct exchange *x)
 
 static bool goes_by_lane(struct exchange *x)
 {
-    return x->pub.response.pull && !x->head && !x->pulled && lane_is_needed(&x->server->answers) && lane_take(&x->server->answers, x);
+    return x->pub.response.pull && !x->head && !x->pulled && lane_is_needed(&x->server->answers) &&
+           lane_take(&x->server->answers, x);
 }
 
 void http_exchange_finish(struct http_exchange *pub)
@@ -396,7 +403,8 @@ static void cork(struct exchange *x, bool on)
         return;
     x->corked = on;
     setsockopt(x->conn->fd, IPPROTO_TCP, TCP_CORK, &(int){ on }, sizeof(int));
-    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
+    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT,
+               &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
 }
 
 static size_t take_of_piece(struct exchange *x, char *out, size_t max)
@@ -417,7 +425,8 @@ static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
     for (int pulls = 0; !x->piece_last && (n == 0 || (n < max && pos > 0 && pulls == 0)); pulls++) {
         buf_reset(&x->piece);
         x->piece_at = 0;
-        if (pulls == EMPTY_PULLS_MAX || !x->pub.response.pull(x->pub.response.pull_arg, &x->piece, &x->piece_last))
+        if (pulls == EMPTY_PULLS_MAX ||
+            !x->pub.response.pull(x->pub.response.pull_arg, &x->piece, &x->piece_last))
             return MHD_CONTENT_READER_END_WITH_ERROR;
         n += take_of_piece(x, out + n, max - n);
     }
@@ -438,7 +447,8 @@ static struct MHD_Response *make_response(struct exchange *x)
         if (!x->head && !first_piece(x))
             return NULL;
         if (!x->piece_last)
-            return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, PIECE_BYTES, pull_bytes, x, NULL);
+            return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, PIECE_BYTES, pull_bytes, x,
+                                                     NULL);
         whole = buf_view(&x->piece);
     }
     void *bytes;
@@ -446,7 +456,8 @@ static struct MHD_Response *make_response(struct exchange *x)
     return MHD_create_response_from_buffer(whole.n, bytes, MHD_RESPMEM_PERSISTENT);
 }
 
-static enum MHD_Result queue(struct MHD_Connection *mhd, struct conn *c, int status, struct MHD_Response *r)
+static enum MHD_Result queue(struct MHD_Connection *mhd, struct conn *c, int status,
+                             struct MHD_Response *r)
 {
     if (c->once || c->hurried || atomic_load_explicit(&c->server->stopping, memory_order_relaxed))
         MHD_add_response_header(r, "Connection", "close");
@@ -555,13 +566,14 @@ static bool is_next_line(const char *end, const char *key)
 /* ...and the head must end where the last one and an empty line do: two line ends, with CR or without. */
 static bool is_whole(struct MHD_Connection *mhd, const char *method, const char *end)
 {
-    const union MHD_ConnectionInfo *head = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+    const union MHD_ConnectionInfo *head =
+        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     uintptr_t rest = (uintptr_t)method + head->header_size - (uintptr_t)end;
     return !end || rest == strlen("\r\n\r\n") || rest == strlen("\n\n");
 }
 
-static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char *key, size_t key_n, const char *value,
-                                  size_t value_n)
+static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char *key, size_t key_n,
+                                  const char *value, size_t value_n)
 {
     struct header_list *l = arg;
     (void)kind;
@@ -569,8 +581,10 @@ static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char
     l->folded = l->folded || !value || is_folded(key, key_n, value);
     l->broken = l->broken || !is_next_line(l->end, key);
     l->end = value ? value + value_n : NULL;
-    struct str plain = str_trim_set(str_of(value ? value : "", value_n), STR(" \t")); /* blanks around it are no part of it */
-    l->headers[l->count++] = (struct http_header){ arena_str(&l->x->arena, str_of(key, key_n)), arena_str(&l->x->arena, plain) };
+    struct str plain = str_trim_set(str_of(value ? value : "", value_n),
+                                    STR(" \t")); /* blanks around it are no part of it */
+    l->headers[l->count++] = (struct http_header){ arena_str(&l->x->arena, str_of(key, key_n)),
+                                                   arena_str(&l->x->arena, plain) };
     return MHD_YES;
 }
 
@@ -588,9 +602,10 @@ static bool read_headers(struct exchange *x, const char *method, const char *ver
     req->host = http_request_header(req, STR("Host"));
     x->head = str_eq(req->method, STR("HEAD"));
     x->body.limit_bytes = x->server->config.limits.body_bytes_max;
-    struct str fault = l.folded                       ? STR("folded header")
-                       : l.broken || !is_whole(x->mhd, method, l.end) ? STR("malformed header line")
-                                                      : head_fault(req, str_c(version));
+    struct str fault = l.folded ? STR("folded header")
+                       : l.broken || !is_whole(x->mhd, method, l.end)
+                           ? STR("malformed header line")
+                           : head_fault(req, str_c(version));
     if (fault.n)
         refuse(x, 400, arena_printf(&x->arena, "400 Bad Request: %.*s", STR_ARG(fault)));
     return fault.n == 0;
@@ -696,15 +711,19 @@ static enum MHD_Result start_body(struct exchange *x)
 {
     const struct http_request *req = &x->pub.request;
     uint64_t length = announced_bytes(req);
-    const char *encoding = MHD_lookup_connection_value(x->mhd, MHD_HEADER_KIND, "Transfer-Encoding"); /* with its blanks */
+    const char *encoding = MHD_lookup_connection_value(x->mhd, MHD_HEADER_KIND,
+                                                       "Transfer-Encoding"); /* with its blanks */
     if (encoding && !str_eq_nocase(str_c(encoding), STR("chunked"))) {
         /* Where such a body ends is not known; libmicrohttpd would wait for the end of the connection. */
         refuse(x, 501, STR("Unsupported transfer encoding"));
         return answer(x);
     }
-    x->conn->heard_bytes += MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size + length;
+    x->conn->heard_bytes +=
+        MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size +
+        length;
     if (length == UINT64_MAX)
-        x->conn->once = true; /* libmicrohttpd ends the lines between chunks where others do not: nobody's request may follow */
+        x->conn->once =
+            true; /* libmicrohttpd ends the lines between chunks where others do not: nobody's request may follow */
     if (!x->reject && length != UINT64_MAX && length > x->body.limit_bytes)
         refuse(x, 413, STR("Request Entity Too Large\n"));
     if (x->reject && length > DISCARD_BYTES_MAX)
@@ -723,7 +742,8 @@ static bool has_room_for(struct exchange *x, size_t n)
     size_t whole = x->body.n + n, most = s->config.limits.bodies_bytes_max;
     if (whole <= x->body_counted)
         return true;
-    size_t more = whole - x->body_counted + (whole > SHORT_BODY_BYTES ? SHORT_BODY_BYTES : 0); /* some in advance */
+    size_t more = whole - x->body_counted +
+                  (whole > SHORT_BODY_BYTES ? SHORT_BODY_BYTES : 0); /* some in advance */
     size_t used = atomic_load_explicit(&s->bodies_bytes, memory_order_relaxed) - x->body_counted;
     if (whole > SHORT_BODY_BYTES && (used >= most || whole > (most - used) / 4))
         return false;
@@ -764,7 +784,9 @@ static enum MHD_Result call_handler(struct exchange *x)
     atomic_store(&x->state, EXCHANGE_HANDLING);
     atomic_fetch_add_explicit(&x->conn->worker->handled, 1, memory_order_relaxed);
     x->heavy = x->body.n >= HEAVY_BYTES;
-    struct lane *lane = x->heavy ? &s->heavy : lane_is_needed(&s->slow) && !is_vital(x) ? &s->slow : NULL;
+    struct lane *lane = x->heavy                                   ? &s->heavy
+                        : lane_is_needed(&s->slow) && !is_vital(x) ? &s->slow
+                                                                   : NULL;
     if (!lane || !lane_take(lane, x))
         handle_timed(x);
     if (atomic_load(&x->state) == EXCHANGE_DONE)
@@ -784,8 +806,9 @@ static enum MHD_Result wait_for_holder(struct exchange *x, void **context)
     return *context ? answer(x) : answer_abandoned(c);
 }
 
-enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url, const char *method,
-                                const char *version, const char *upload, size_t *upload_bytes, void **context)
+enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
+                                const char *method, const char *version, const char *upload,
+                                size_t *upload_bytes, void **context)
 {
     struct exchange *x = *context;
     struct conn *c = conn_of(mhd);
@@ -862,7 +885,8 @@ static bool left_to_holder(struct exchange *x)
     return left;
 }
 
-void exchange_end(void *arg, struct MHD_Connection *mhd, void **context, enum MHD_RequestTerminationCode code)
+void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
+                  enum MHD_RequestTerminationCode code)
 {
     struct http_server *s = arg;
     struct conn *c = conn_of(mhd);

@@ -25,7 +25,8 @@
 
 /* bcrypt of "fakepassword", cost 10: what an unknown user's password is compared with, so that it takes as long. It is
  * the exporter toolkit's. */
-static const struct str FAKE_HASH = STR_INIT("$2y$10$QOauhQNbBCuQDKes6eFzPeMqBSjb7Mr5DUmpZ/VcEd00UAV/LDeSi");
+static const struct str FAKE_HASH =
+    STR_INIT("$2y$10$QOauhQNbBCuQDKes6eFzPeMqBSjb7Mr5DUmpZ/VcEd00UAV/LDeSi");
 
 enum { SALT_BYTES = 16 };
 
@@ -116,7 +117,8 @@ static bool rate_allows(struct http_guard *g, int64_t now_ns)
     return allowed;
 }
 
-static bool cache_has(struct http_guard *g, const struct digests *d, const uint8_t digest[SHA256_BYTES])
+static bool cache_has(struct http_guard *g, const struct digests *d,
+                      const uint8_t digest[SHA256_BYTES])
 {
     bool found = false;
     lock_take(&g->cache_lock);
@@ -136,7 +138,8 @@ static void cache_put(struct http_guard *g, struct digests *d, const uint8_t dig
     lock_give(&g->cache_lock);
 }
 
-static void salted_digest(struct http_guard *g, struct str hash, struct str password, uint8_t out[SHA256_BYTES])
+static void salted_digest(struct http_guard *g, struct str hash, struct str password,
+                          uint8_t out[SHA256_BYTES])
 {
     struct buf b = { 0 };
     buf_append(&b, g->salt, sizeof g->salt);
@@ -158,7 +161,8 @@ enum guard_verdict guard_check(struct http_guard *g, const struct http_request *
     if (g->users_count == 0)
         return GUARD_PASS;
     struct str user, password;
-    if (!http_basic_parse(req->arena, http_request_header(req, STR("Authorization")), &user, &password))
+    if (!http_basic_parse(req->arena, http_request_header(req, STR("Authorization")), &user,
+                          &password))
         return GUARD_UNAUTHORIZED;
     *t = (struct guard_ticket){ .guard = g, .hash = FAKE_HASH, .password = password };
     for (size_t i = 0; i < g->users_count; i++) {
@@ -218,7 +222,8 @@ static size_t waiting_of(const struct guard_comparer *c, const struct ip *holder
 
 static void digest_at(const struct guard_ticket *t, uint8_t out[SHA256_BYTES])
 {
-    salted_digest(t->guard, str_of((const char *)t->digest, SHA256_BYTES), str_of((const char *)t->holder.b, t->holder.n), out);
+    salted_digest(t->guard, str_of((const char *)t->digest, SHA256_BYTES),
+                  str_of((const char *)t->holder.b, t->holder.n), out);
 }
 
 bool guard_may_skip(struct guard_comparer *c, const struct guard_ticket *t)
@@ -273,7 +278,8 @@ bool guard_compare(struct guard_comparer *c, struct guard_ticket *t)
 {
     struct err err;
     pthread_mutex_lock(&c->m);
-    bool ok = !c->stop && c->waiting < HTTP_GUARD_QUEUE_MAX && waiting_of(c, &t->holder) < HTTP_GUARD_QUEUE_MAX / 4 &&
+    bool ok = !c->stop && c->waiting < HTTP_GUARD_QUEUE_MAX &&
+              waiting_of(c, &t->holder) < HTTP_GUARD_QUEUE_MAX / 4 &&
               (c->thread.started || thread_start(&c->thread, "http-auth", compare_all, c, &err));
     if (ok) {
         t->next = NULL;

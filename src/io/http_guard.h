@@ -30,9 +30,9 @@ struct http_guard_spec { /* borrowed for the call */
     size_t users_count;
     const struct http_header *headers; /* added to every response */
     size_t headers_count;
-    int64_t rate_interval_ns;          /* 0: no rate limit */
+    int64_t rate_interval_ns; /* 0: no rate limit */
     uint64_t rate_burst;
-    struct str broken;                 /* not empty: every request gets 500 with this text and a newline */
+    struct str broken; /* not empty: every request gets 500 with this text and a newline */
 };
 struct http_guard *http_guard_new(const struct http_guard_spec *spec);
 struct http_guard *http_guard_retain(struct http_guard *g);

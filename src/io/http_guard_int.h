@@ -23,9 +23,9 @@ enum guard_verdict {
 
 struct guard_ticket { /* in the exchange's memory */
     struct guard_ticket *next;
-    struct http_guard *guard; /* borrowed: the exchange holds a reference */
+    struct http_guard *guard;  /* borrowed: the exchange holds a reference */
     struct str hash, password; /* arena of the exchange, and the guard */
-    struct ip holder; /* whom it is for: its client's address */
+    struct ip holder;          /* whom it is for: its client's address */
     bool known_user, matched;
     uint8_t digest[SHA256_BYTES];
     void (*done)(struct guard_ticket *t);

@@ -31,7 +31,8 @@ static void note_header(struct framing *f, const struct http_header *h)
         f->hosts++;
     } else if (str_eq_nocase(h->name, STR("Transfer-Encoding"))) {
         f->encodings++;
-        f->chunked = str_eq_nocase(str_trim(h->value), STR("chunked")); /* others are refused as not supported */
+        f->chunked = str_eq_nocase(str_trim(h->value),
+                                   STR("chunked")); /* others are refused as not supported */
     } else if (str_eq_nocase(h->name, STR("Content-Length"))) {
         struct str value = str_trim(h->value);
         f->lengths_differ = f->lengths_differ || (f->length.n && !str_eq(f->length, value));
@@ -73,7 +74,8 @@ static struct conn *refused_by_library(struct worker *w)
     struct http_server *s = w->server;
     lock_take(&s->lock);
     struct conn *c = s->conns;
-    while (c && !(c->worker == w && c->head_due && MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)))
+    while (c && !(c->worker == w && c->head_due &&
+                  MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)))
         c = c->next;
     lock_give(&s->lock);
     return c;
@@ -86,7 +88,8 @@ static uint64_t head_bytes_read(const struct conn *c)
     struct tcp_info info;
     socklen_t n = sizeof info;
     int unread;
-    if ((phase != CONN_IDLE && phase != CONN_HEADERS) || getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
+    if ((phase != CONN_IDLE && phase != CONN_HEADERS) ||
+        getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
         ioctl(c->fd, FIONREAD, &unread) != 0)
         return 0;
     const uint64_t others = c->heard_bytes + (uint64_t)unread;
@@ -116,7 +119,8 @@ static bool send_back(struct conn *c)
 {
     if (!c)
         return false;
-    atomic_store_explicit(&c->phase, CONN_WRITING, memory_order_relaxed); /* the library's refusal: it is not found again */
+    atomic_store_explicit(&c->phase, CONN_WRITING,
+                          memory_order_relaxed); /* the library's refusal: it is not found again */
     return c->heard_bytes && shutdown(c->fd, SHUT_RDWR) == 0;
 }
 
@@ -124,7 +128,8 @@ static bool send_back(struct conn *c)
  * proxy could take for two answers. So the client gets ours, and then the connection is over before the library writes. */
 void head_complaint(struct worker *w, unsigned status)
 {
-    static const char text[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n"
+    static const char text[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; "
+                               "charset=utf-8\r\nConnection: close\r\n"
                                "Content-Length: 15\r\n\r\n400 Bad Request";
     struct conn *c = refused_by_library(w);
     if (c)
@@ -133,7 +138,8 @@ void head_complaint(struct worker *w, unsigned status)
     if ((room_elsewhere && send_back(c ? c : longest_head(w))) || !c)
         return;
     if (c->tls) {
-        gnutls_session_t session = MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session;
+        gnutls_session_t session =
+            MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session;
         (void)gnutls_record_send(session, text, sizeof text - 1);
     } else {
         (void)send(c->fd, text, sizeof text - 1, MSG_NOSIGNAL | MSG_DONTWAIT);

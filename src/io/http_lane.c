@@ -17,7 +17,8 @@ enum {
     SLOW_KEPT_MS = 10000, /* for so long */
 };
 
-void lane_init(struct lane *l, struct http_server *s, const char *name, void (*work)(struct exchange *x), bool until_finished)
+void lane_init(struct lane *l, struct http_server *s, const char *name,
+               void (*work)(struct exchange *x), bool until_finished)
 {
     lock_init(&l->lock);
     pthread_cond_init(&l->changed, NULL);
@@ -72,7 +73,9 @@ bool lane_take(struct lane *l, struct exchange *x)
 {
     struct err err;
     lock_take(&l->lock);
-    bool taken = !l->stop && (l->thread.started || thread_start_deep(&l->thread, l->name, HTTP_STACK_BYTES, run, l, &err));
+    bool taken =
+        !l->stop && (l->thread.started ||
+                     thread_start_deep(&l->thread, l->name, HTTP_STACK_BYTES, run, l, &err));
     if (taken) {
         struct exchange **at = &l->first;
         while (*at)
@@ -129,7 +132,8 @@ void handle_timed(struct exchange *x)
 void handle_work(struct exchange *x)
 {
     if (atomic_load(&x->server->stopping) || atomic_load(&x->state) == EXCHANGE_ABANDONED) {
-        http_response_text(&x->pub.response, 503, STR("text/plain; charset=utf-8"), STR("Service Unavailable\n"));
+        http_response_text(&x->pub.response, 503, STR("text/plain; charset=utf-8"),
+                           STR("Service Unavailable\n"));
         http_exchange_finish(&x->pub);
         return;
     }

@@ -27,13 +27,15 @@ struct http_line {
 bool http_line_serves(struct str url, const struct http_client_config *c)
 {
     for (size_t i = 0; i < url.n; i++)
-        if (!ascii_is_alnum(url.p[i]) && str_find_byte(STR("/.:-_~?&=%+,;*[]"), url.p[i]) == STR_NPOS)
+        if (!ascii_is_alnum(url.p[i]) &&
+            str_find_byte(STR("/.:-_~?&=%+,;*[]"), url.p[i]) == STR_NPOS)
             return false;
-    if (!str_starts(url, SCHEME) || c->basic_auth || c->authorization || c->oauth2 || c->http_headers_count || c->proxy.proxy_url.n ||
-        c->proxy.proxy_from_environment)
+    if (!str_starts(url, SCHEME) || c->basic_auth || c->authorization || c->oauth2 ||
+        c->http_headers_count || c->proxy.proxy_url.n || c->proxy.proxy_from_environment)
         return false;
     const struct str host = http_line_host(url);
-    return SCHEME.n + host.n < url.n && str_find_byte(host, '?') == STR_NPOS && str_find_byte(host, '%') == STR_NPOS;
+    return SCHEME.n + host.n < url.n && str_find_byte(host, '?') == STR_NPOS &&
+           str_find_byte(host, '%') == STR_NPOS;
 }
 
 struct str http_line_host(struct str url)
@@ -42,11 +44,13 @@ struct str http_line_host(struct str url)
     return str_sub(rest, 0, str_find_byte(rest, '/'));
 }
 
-void http_line_head(struct buf *out, struct str method, struct str url, const struct http_header *v, size_t n)
+void http_line_head(struct buf *out, struct str method, struct str url, const struct http_header *v,
+                    size_t n)
 {
     const struct str host = http_line_host(url);
     buf_reset(out);
-    buf_printf(out, "%.*s %.*s HTTP/1.1\r\nHost: %.*s\r\n", STR_ARG(method), STR_ARG(str_from(url, SCHEME.n + host.n)), STR_ARG(host));
+    buf_printf(out, "%.*s %.*s HTTP/1.1\r\nHost: %.*s\r\n", STR_ARG(method),
+               STR_ARG(str_from(url, SCHEME.n + host.n)), STR_ARG(host));
     for (size_t i = 0; i < n; i++) {
         buf_str(out, v[i].name);
         buf_c(out, ": ");
@@ -112,7 +116,8 @@ static void on_closed(void *arg, const struct err *why)
 {
     struct http_line *line = arg;
     struct err err = *why;
-    bool timed_out = why->code == ERR_TIMEOUT, nothing_came = line->answer.status == 0 && line->answer.head.n == 0;
+    bool timed_out = why->code == ERR_TIMEOUT,
+         nothing_came = line->answer.status == 0 && line->answer.head.n == 0;
     if (!line->asking) {
         drop_connection(line);
     } else if (timed_out) {
@@ -130,7 +135,8 @@ static void on_closed(void *arg, const struct err *why)
     }
 }
 
-struct http_line *http_line_new(struct loop *l, const struct addr *to, const struct http_line_events *events, void *arg)
+struct http_line *http_line_new(struct loop *l, const struct addr *to,
+                                const struct http_line_events *events, void *arg)
 {
     struct http_line *line = MEM_NEW(struct http_line);
     line->loop = l;
@@ -152,8 +158,11 @@ void http_line_ask(struct http_line *line, struct str request, int64_t timeout_m
     if (line->tcp) {
         tcp_set_deadline(line->tcp, deadline);
     } else {
-        const struct tcp_options options = { .events = { .opened = on_opened, .data = on_data, .closed = on_closed }, .arg = line,
-                                             .deadline = deadline };
+        const struct tcp_options options = {
+            .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
+            .arg = line,
+            .deadline = deadline
+        };
         line->tcp = tcp_connect(line->loop, &line->to, &options);
     }
     bool ok = tcp_write(line->tcp, request);

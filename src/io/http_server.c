@@ -38,7 +38,9 @@
 
 enum {
     CONNECTION_BYTES = 32 * 1024,
-    TLS_CONNECTION_BYTES = 64 * 1024, /* where no head can be looked at first: for the 32 KiB of cookies that nginx lets through */
+    TLS_CONNECTION_BYTES =
+        64 *
+        1024, /* where no head can be looked at first: for the 32 KiB of cookies that nginx lets through */
     LONG_HEAD_MEMORY_BYTES = 9 * LONG_HEAD_BYTES / 4, /* cookies are copied */
     CONNECTIONS_MAX = 8192,
     WATCH_MS_MAX = 1000,
@@ -53,8 +55,9 @@ enum {
 static struct counter timed_out, cut_off;
 METRIC_OF_PROCESS(COUNTER, timed_out, "tocsin_http_server_timeouts_total",
                   "HTTP requests that got a 503 response because they exceeded --web.timeout.");
-METRIC_OF_PROCESS(COUNTER, cut_off, "tocsin_http_server_connections_cut_total",
-                  "Connections closed because the client was too slow or stayed idle for too long.");
+METRIC_OF_PROCESS(
+    COUNTER, cut_off, "tocsin_http_server_connections_cut_total",
+    "Connections closed because the client was too slow or stayed idle for too long.");
 
 struct http_server *server_retain(struct http_server *s)
 {
@@ -82,7 +85,9 @@ static void fill_limits(struct http_server_limits *l)
         l->threads = cpus <= 2 ? 2 : cpus >= 4 ? 4 : (unsigned)cpus;
     if (l->connections_max == 0) {
         uint64_t third = service_files_limit() / 3;
-        l->connections_max = third > CONNECTIONS_MAX ? CONNECTIONS_MAX : third < 16 ? 16 : (unsigned)third;
+        l->connections_max = third > CONNECTIONS_MAX ? CONNECTIONS_MAX
+                             : third < 16            ? 16
+                                                     : (unsigned)third;
     }
     if (l->body_bytes_max == 0)
         l->body_bytes_max = 32 * 1024 * 1024;
@@ -111,8 +116,10 @@ static bool open_listener(struct listener *out, const struct http_listener *in, 
     fcntl(out->fd, F_SETFL, flags | O_NONBLOCK);
     struct sockaddr_storage sa;
     socklen_t n = sizeof sa;
-    if (getsockname(out->fd, (struct sockaddr *)&sa, &n) != 0 || !addr_from_sockaddr(&out->addr, (struct sockaddr *)&sa))
-        return err_set(err, ERR_INVALID, "file descriptor %d is not a listening TCP socket", out->fd);
+    if (getsockname(out->fd, (struct sockaddr *)&sa, &n) != 0 ||
+        !addr_from_sockaddr(&out->addr, (struct sockaddr *)&sa))
+        return err_set(err, ERR_INVALID, "file descriptor %d is not a listening TCP socket",
+                       out->fd);
     struct buf b = { 0 };
     addr_write(&b, &out->addr);
     ASSERT(b.n < sizeof out->text);
@@ -130,7 +137,8 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     s->config = *config;
     s->config.listeners = NULL;
     fill_limits(&s->config.limits);
-    s->timeout_text = config->timeout_text.n ? config->timeout_text : STR("Exceeded configured timeout.\n");
+    s->timeout_text =
+        config->timeout_text.n ? config->timeout_text : STR("Exceeded configured timeout.\n");
     s->timeout_text.p = mem_dup(s->timeout_text.p, s->timeout_text.n);
     lock_init(&s->lock);
     lane_init(&s->heavy, s, "http-heavy", handle_work, true);
@@ -177,7 +185,8 @@ void server_wake(struct http_server *s)
 
 /* ---- The watch ---- */
 
-static int64_t phase_limit_ms(const struct http_server *s, const struct conn *c, enum conn_phase phase)
+static int64_t phase_limit_ms(const struct http_server *s, const struct conn *c,
+                              enum conn_phase phase)
 {
     const struct http_server_limits *l = &s->config.limits;
     switch (phase) {
@@ -221,14 +230,16 @@ static bool has_read_on(struct conn *c, int64_t now)
 {
     struct tcp_info info;
     socklen_t n = sizeof info;
-    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 || info.tcpi_bytes_acked == c->taken_bytes)
+    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
+        info.tcpi_bytes_acked == c->taken_bytes)
         return false;
     c->taken_bytes = info.tcpi_bytes_acked;
     atomic_store_explicit(&c->since_ms, now, memory_order_relaxed);
     return true;
 }
 
-static bool is_late(const struct http_server *s, struct conn *c, enum conn_phase phase, int64_t since, int64_t now)
+static bool is_late(const struct http_server *s, struct conn *c, enum conn_phase phase,
+                    int64_t since, int64_t now)
 {
     int64_t limit = phase_limit_ms(s, c, phase), waited = now - since;
     bool late = limit > 0 && waited >= limit;
@@ -254,7 +265,8 @@ static void watch_connections(struct http_server *s)
     bool stopping = atomic_load(&s->stopping);
     lock_take(&s->lock);
     for (struct conn *c = s->conns; c; c = c->next) {
-        enum conn_phase phase = (enum conn_phase)atomic_load_explicit(&c->phase, memory_order_relaxed);
+        enum conn_phase phase =
+            (enum conn_phase)atomic_load_explicit(&c->phase, memory_order_relaxed);
         int64_t since = atomic_load_explicit(&c->since_ms, memory_order_relaxed);
         bool late = is_late(s, c, phase, since, now);
         if (phase == CONN_HANDLED) {
@@ -264,8 +276,10 @@ static void watch_connections(struct http_server *s)
         }
         if ((late || (stopping && phase == CONN_IDLE)) && !c->cut) {
             counter_add_shared(&cut_off, 1);
-            if (phase == CONN_WRITING) /* by a reset: to HTTP/1.0 an orderly end says that the answer is whole */
-                setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
+            if (phase ==
+                CONN_WRITING) /* by a reset: to HTTP/1.0 an orderly end says that the answer is whole */
+                setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
+                           sizeof(struct linger));
             conn_cut(c);
         }
     }
@@ -276,8 +290,9 @@ static int watch_interval_ms(const struct http_server *s)
 {
     const struct http_server_limits *l = &s->config.limits;
     int64_t least = WATCH_MS_MAX;
-    const int64_t all[] = { l->header_timeout_ms, l->body_timeout_ms, l->stall_timeout_ms, l->idle_timeout_ms,
-                            l->write_timeout_ms, l->timeout_ms, l->stuck_timeout_ms };
+    const int64_t all[] = { l->header_timeout_ms, l->body_timeout_ms,  l->stall_timeout_ms,
+                            l->idle_timeout_ms,   l->write_timeout_ms, l->timeout_ms,
+                            l->stuck_timeout_ms };
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
         if (all[i] > 0 && all[i] / 4 < least)
             least = all[i] / 4;
@@ -351,7 +366,8 @@ static void log_library(void *arg, const char *fmt, va_list ap)
 {
     (void)arg;
     char text[512];
-    if (worker_here && str_starts(str_c(fmt), STR("Error processing request (HTTP response code is %u"))) {
+    if (worker_here &&
+        str_starts(str_c(fmt), STR("Error processing request (HTTP response code is %u"))) {
         va_list args;
         va_copy(args, ap);
         head_complaint(worker_here, va_arg(args, unsigned));
@@ -374,8 +390,9 @@ static size_t keep_escapes(void *arg, struct MHD_Connection *mhd, char *s)
 
 /* Never asked: each connection is given its own credentials before its handshake. */
 static int no_certificate(gnutls_session_t session, const gnutls_datum_t *req_ca_dn, int nreqs,
-                          const gnutls_pk_algorithm_t *pk_algos, int pk_algos_length, gnutls_pcert_st **pcert,
-                          unsigned int *pcert_length, gnutls_privkey_t *privkey)
+                          const gnutls_pk_algorithm_t *pk_algos, int pk_algos_length,
+                          gnutls_pcert_st **pcert, unsigned int *pcert_length,
+                          gnutls_privkey_t *privkey)
 {
     (void)session, (void)req_ca_dn, (void)nreqs, (void)pk_algos, (void)pk_algos_length, (void)pcert,
         (void)pcert_length, (void)privkey;
@@ -404,12 +421,16 @@ bool http_server_start(struct http_server *s, struct err *err)
         *w = (struct worker){ .server = s, .long_heads = i == l->threads };
         w->daemon = MHD_start_daemon(
             flags, 0, NULL, NULL, exchange_access, s, MHD_OPTION_EXTERNAL_LOGGER, log_library, NULL,
-            MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED, exchange_end, s,
-            MHD_OPTION_NOTIFY_CONNECTION, conn_notify, w, MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL,
-            MHD_OPTION_THREAD_STACK_SIZE, HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-            (size_t)(w->long_heads ? LONG_HEAD_MEMORY_BYTES : s->config.hooks.tls ? TLS_CONNECTION_BYTES : CONNECTION_BYTES),
-            MHD_OPTION_CONNECTION_MEMORY_INCREMENT, (size_t)(w->long_heads ? LONG_HEAD_BYTES / 16 : 1024),
-            MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX, MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_ARRAY, tls,
+            MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED,
+            exchange_end, s, MHD_OPTION_NOTIFY_CONNECTION, conn_notify, w,
+            MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_THREAD_STACK_SIZE,
+            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+            (size_t)(w->long_heads         ? LONG_HEAD_MEMORY_BYTES
+                     : s->config.hooks.tls ? TLS_CONNECTION_BYTES
+                                           : CONNECTION_BYTES),
+            MHD_OPTION_CONNECTION_MEMORY_INCREMENT,
+            (size_t)(w->long_heads ? LONG_HEAD_BYTES / 16 : 1024), MHD_OPTION_CONNECTION_LIMIT,
+            (unsigned)INT_MAX, MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_ARRAY, tls,
             MHD_OPTION_END);
         if (!w->daemon)
             return err_set(err, ERR_IO, "cannot start the HTTP server's threads");

@@ -44,30 +44,35 @@ void http_exchange_finish(struct http_exchange *x);
 bool http_exchange_gone(struct http_exchange *x);
 
 struct http_listener {
-    struct str address; /* ":9093" (both families), "127.0.0.1:0", "[::1]:9093", "host:port"; as Go's net.Listen tcp */
-    int fd;             /* >= 0: an inherited listening socket instead of the address; the server takes it over */
+    struct str
+        address; /* ":9093" (both families), "127.0.0.1:0", "[::1]:9093", "host:port"; as Go's net.Listen tcp */
+    int fd; /* >= 0: an inherited listening socket instead of the address; the server takes it over */
 };
 
-struct http_server_limits { /* 0: the default in parentheses */
-    unsigned threads;             /* of the pool (2 .. 4 by CPUs) */
-    unsigned connections_max;     /* a third of the fd limit, at most 8192 */
-    size_t body_bytes_max;        /* 32 MiB */
-    size_t bodies_bytes_max;      /* of all requests together (256 MiB); short ones are always read */
-    int64_t header_timeout_ms;    /* from the accept, or a request's first line, to the end of the headers (10 s) */
-    int64_t body_timeout_ms;      /* for the whole body of a request (5 min) */
-    int64_t stall_timeout_ms;     /* without a byte of that body (10 s) */
-    int64_t idle_timeout_ms;      /* kept alive without a request (5 min; less when connections are short) */
-    int64_t write_timeout_ms;     /* without a byte of the answer being taken by the client (15 s) */
-    int64_t timeout_ms;           /* of an exchange in the handler's hands (none) */
-    int64_t stuck_timeout_ms;     /* for a thread of the pool to turn; then the process is ended (10 s) */
+struct http_server_limits {   /* 0: the default in parentheses */
+    unsigned threads;         /* of the pool (2 .. 4 by CPUs) */
+    unsigned connections_max; /* a third of the fd limit, at most 8192 */
+    size_t body_bytes_max;    /* 32 MiB */
+    size_t bodies_bytes_max;  /* of all requests together (256 MiB); short ones are always read */
+    int64_t
+        header_timeout_ms; /* from the accept, or a request's first line, to the end of the headers (10 s) */
+    int64_t body_timeout_ms;  /* for the whole body of a request (5 min) */
+    int64_t stall_timeout_ms; /* without a byte of that body (10 s) */
+    int64_t
+        idle_timeout_ms; /* kept alive without a request (5 min; less when connections are short) */
+    int64_t write_timeout_ms; /* without a byte of the answer being taken by the client (15 s) */
+    int64_t timeout_ms;       /* of an exchange in the handler's hands (none) */
+    int64_t
+        stuck_timeout_ms; /* for a thread of the pool to turn; then the process is ended (10 s) */
 };
 
 /* Who may come in (web configuration). The app keeps the snapshot fresh: both callbacks are asked for each request and
  * each handshake, on pool threads, and return a reference that the server releases. */
 struct http_guard_hooks {
     void *arg;
-    struct http_guard *(*guard)(void *arg);    /* may be NULL; NULL result: everybody, no headers */
-    struct tls_server *(*tls)(void *arg);      /* NULL member: plain HTTP. NULL result: the handshake fails */
+    struct http_guard *(*guard)(void *arg); /* may be NULL; NULL result: everybody, no headers */
+    struct tls_server *(*tls)(
+        void *arg); /* NULL member: plain HTTP. NULL result: the handshake fails */
 };
 
 struct http_server_config {
@@ -77,8 +82,10 @@ struct http_server_config {
     struct http_guard_hooks hooks;
     void (*handle)(void *arg, struct http_exchange *x);
     void *arg;
-    bool (*vital)(const struct http_request *req); /* answered even if all places are taken; NULL: none is */
-    struct str timeout_text; /* what a timed-out exchange is told; empty: "Exceeded configured timeout.\n" */
+    bool (*vital)(
+        const struct http_request *req); /* answered even if all places are taken; NULL: none is */
+    struct str
+        timeout_text; /* what a timed-out exchange is told; empty: "Exceeded configured timeout.\n" */
 };
 /* Binds all listeners; nothing is accepted before http_server_start(). Errors as Go words them:
  * "listen tcp 127.0.0.1:80: bind: permission denied". */

@@ -19,7 +19,9 @@
 
 enum conn_phase { CONN_HEADERS, CONN_BODY, CONN_HANDLED, CONN_WRITING, CONN_IDLE };
 
-enum { UNSENT_BYTES = 16 * 1024 }; /* made for a client beyond what it has room for: else who reads nothing has megabytes written for it */
+enum {
+    UNSENT_BYTES = 16 * 1024
+}; /* made for a client beyond what it has room for: else who reads nothing has megabytes written for it */
 enum { HURRY_MS = 2000 }; /* for a client in the reserve to say what it wants */
 
 /* What is known of a connection when it is accepted; libmicrohttpd carries it along as the client's address. */
@@ -47,13 +49,14 @@ enum {
 struct worker {
     struct http_server *server;
     struct MHD_Daemon *daemon;
-    bool long_heads; /* has room for them, and closes after each answer */
+    bool long_heads;             /* has room for them, and closes after each answer */
     uint64_t given, taken, left; /* connections, pulses included */
-    uint64_t pulse, pulses_open; /* the number of the last pulse; those taken and not left. They hold nobody's place */
-    _Atomic uint64_t handled; /* requests; its own thread writes */
-    uint64_t done_before;     /* taken + handled, at the last look */
-    pthread_t thread; /* known once it has taken something */
-    int64_t cpu_ns;   /* it had used; accept thread */
+    uint64_t pulse,
+        pulses_open; /* the number of the last pulse; those taken and not left. They hold nobody's place */
+    _Atomic uint64_t handled;               /* requests; its own thread writes */
+    uint64_t done_before;                   /* taken + handled, at the last look */
+    pthread_t thread;                       /* known once it has taken something */
+    int64_t cpu_ns;                         /* it had used; accept thread */
     int64_t waited_ms, still_ms, pulsed_ms; /* accept thread */
 };
 
@@ -65,21 +68,23 @@ struct conn {
     struct http_server *server;
     struct ip holder; /* its client's address, as far as places are shared by it */
     struct worker *worker;
-    bool once;        /* closes after its answer */
-    bool head_due;    /* pool thread: the request line is there, and we have not been shown the rest of the head */
-    uint64_t heard_bytes; /* pool thread: of the requests whose heads were taken, with their bodies */
-    bool hurried;     /* has a place of the reserve; written on the pool thread under the server lock */
+    bool once; /* closes after its answer */
+    bool
+        head_due; /* pool thread: the request line is there, and we have not been shown the rest of the head */
+    uint64_t
+        heard_bytes; /* pool thread: of the requests whose heads were taken, with their bodies */
+    bool hurried; /* has a place of the reserve; written on the pool thread under the server lock */
     struct MHD_Connection *mhd;
     int fd;
-    atomic_int phase;          /* enum conn_phase; written by the pool thread */
-    _Atomic int64_t since_ms;  /* of the phase, or of the last piece written */
-    _Atomic int64_t moved_ms;  /* the last piece of a body read; CONN_BODY only */
-    int64_t looked_ms;         /* the since_ms for which the watch has looked for a hang-up; server lock */
-    uint64_t taken_bytes;      /* by the client, when the watch last looked; server lock */
-    struct exchange *held;     /* while it sleeps; server lock */
-    bool abandoned;            /* the exchange was taken from it: answer 503; server lock */
-    bool cut;                  /* its socket was shut down by the watch; server lock */
-    bool slept;                /* pool thread: went to sleep and has not been seen awake since */
+    atomic_int phase;         /* enum conn_phase; written by the pool thread */
+    _Atomic int64_t since_ms; /* of the phase, or of the last piece written */
+    _Atomic int64_t moved_ms; /* the last piece of a body read; CONN_BODY only */
+    int64_t looked_ms; /* the since_ms for which the watch has looked for a hang-up; server lock */
+    uint64_t taken_bytes;  /* by the client, when the watch last looked; server lock */
+    struct exchange *held; /* while it sleeps; server lock */
+    bool abandoned;        /* the exchange was taken from it: answer 503; server lock */
+    bool cut;              /* its socket was shut down by the watch; server lock */
+    bool slept;            /* pool thread: went to sleep and has not been seen awake since */
     struct tls_server *tls;
     char peer[ADDR_TEXT_MAX];
 };
@@ -96,9 +101,22 @@ struct conn {
  *                                ABANDONED --finish--> freed by whoever finishes
  *
  * Before DONE and in it, the pool thread frees it when the request is over. */
-enum exchange_state { EXCHANGE_READING, EXCHANGE_HANDLING, EXCHANGE_SUSPENDED, EXCHANGE_DONE, EXCHANGE_ABANDONED };
+enum exchange_state {
+    EXCHANGE_READING,
+    EXCHANGE_HANDLING,
+    EXCHANGE_SUSPENDED,
+    EXCHANGE_DONE,
+    EXCHANGE_ABANDONED
+};
 
-enum exchange_stage { STAGE_HEADERS, STAGE_COMPARE, STAGE_BODY, STAGE_LINGER, STAGE_HANDLE, STAGE_ANSWERED };
+enum exchange_stage {
+    STAGE_HEADERS,
+    STAGE_COMPARE,
+    STAGE_BODY,
+    STAGE_LINGER,
+    STAGE_HANDLE,
+    STAGE_ANSWERED
+};
 
 struct exchange {
     struct http_exchange pub; /* first */
@@ -114,10 +132,10 @@ struct exchange {
     uint64_t discarded;
     struct http_guard *guard;
     struct guard_ticket ticket;
-    struct ip holder;    /* its client's address, as conn.holder */
-    bool heavy;          /* a long request: the next one waits for it */
+    struct ip holder;     /* its client's address, as conn.holder */
+    bool heavy;           /* a long request: the next one waits for it */
     bool pulled, pull_ok; /* the first piece of the answer is made */
-    struct buf piece; /* of a pulled body */
+    struct buf piece;     /* of a pulled body */
     size_t piece_at;
     bool piece_last, corked;
     struct exchange *next_free;
@@ -134,9 +152,9 @@ struct lane {
     struct http_server *server;
     const char *name;
     void (*work)(struct exchange *x);
-    bool until_finished; /* the next exchange waits until the one before is finished */
+    bool until_finished;             /* the next exchange waits until the one before is finished */
     _Atomic int64_t needed_until_ms; /* its kind of work has taken long of late */
-    struct lock lock; /* guards the rest; rank: above the server's */
+    struct lock lock;                /* guards the rest; rank: above the server's */
     pthread_cond_t changed;
     struct exchange *first; /* waiting, by next_free */
     struct ip last;
@@ -165,22 +183,23 @@ struct http_server {
 
     struct thread watch;
     int wake_fd;
-    bool accept_paused;     /* these and the next: accept thread */
+    bool accept_paused; /* these and the next: accept thread */
     size_t turn;
     struct newcomer *newcomers;
     atomic_size_t newcomers_count; /* written by the accept thread */
-    int64_t looked_ms, beat_ms, beaten_ms; /* beat: of the service manager's watchdog, 0: it has none */
+    int64_t looked_ms, beat_ms,
+        beaten_ms; /* beat: of the service manager's watchdog, 0: it has none */
 
     /* Guards the lists and what a connection's comment names. Rank: before libmicrohttpd's own locks. */
     struct lock lock;
     pthread_cond_t quiet; /* running or connections went down */
     struct conn *conns, *conns_oldest;
     size_t conns_count, hurried_count;
-    size_t leaving;          /* cut, and not yet gone */
-    bool waiting_for_room;   /* wake the accept thread when a connection goes */
-    struct ip heaviest;      /* the address that holds most, at heaviest_ms */
+    size_t leaving;        /* cut, and not yet gone */
+    bool waiting_for_room; /* wake the accept thread when a connection goes */
+    struct ip heaviest;    /* the address that holds most, at heaviest_ms */
     int64_t heaviest_ms;
-    bool heaviest_stays;     /* and none of its connections can give way */
+    bool heaviest_stays; /* and none of its connections can give way */
     struct exchange *free_list;
     size_t free_count, sleeping; /* sleeping: suspended and not yet back on their pool thread */
     bool cutting;                /* no connection may go to sleep any more */
@@ -194,10 +213,13 @@ void server_release(struct http_server *s);
 
 /* Callbacks of libmicrohttpd; arg is the server, conn_notify's the worker. */
 void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd);
-enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url, const char *method,
-                                const char *version, const char *upload, size_t *upload_bytes, void **context);
-void exchange_end(void *arg, struct MHD_Connection *mhd, void **context, enum MHD_RequestTerminationCode code);
-void conn_notify(void *arg, struct MHD_Connection *mhd, void **context, enum MHD_ConnectionNotificationCode code);
+enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
+                                const char *method, const char *version, const char *upload,
+                                size_t *upload_bytes, void **context);
+void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
+                  enum MHD_RequestTerminationCode code);
+void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
+                 enum MHD_ConnectionNotificationCode code);
 
 /* Shuts the socket down; libmicrohttpd sees an end of file and cleans up. Server lock held. */
 void conn_cut(struct conn *c);
@@ -222,11 +244,12 @@ void arrivals_hurry(struct http_server *s); /* hands all of them over */
 void arrivals_free(struct http_server *s);
 
 /* http_lane.c */
-void lane_init(struct lane *l, struct http_server *s, const char *name, void (*work)(struct exchange *x), bool until_finished);
+void lane_init(struct lane *l, struct http_server *s, const char *name,
+               void (*work)(struct exchange *x), bool until_finished);
 void lane_deinit(struct lane *l);
 bool lane_take(struct lane *l, struct exchange *x); /* false: the caller has to do it */
-void lane_go_on(struct lane *l);                    /* an exchange that others waited for is finished */
-void lane_stop(struct lane *l);                     /* once what waits is done */
+void lane_go_on(struct lane *l); /* an exchange that others waited for is finished */
+void lane_stop(struct lane *l);  /* once what waits is done */
 bool lane_is_needed(struct lane *l);
 void handle_timed(struct exchange *x);
 void handle_work(struct exchange *x);

@@ -100,7 +100,8 @@ static bool resolve(struct str host, struct addr *a)
     uint16_t port = a->port;
     for (struct addrinfo *i = list; i; i = i->ai_next) {
         struct addr candidate;
-        if (addr_from_sockaddr(&candidate, i->ai_addr) && (!found || (a->ip.n == 16 && candidate.ip.n == 4))) {
+        if (addr_from_sockaddr(&candidate, i->ai_addr) &&
+            (!found || (a->ip.n == 16 && candidate.ip.n == 4))) {
             *a = candidate;
             a->port = port;
             found = true;

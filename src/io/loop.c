@@ -24,11 +24,14 @@
 #include <unistd.h>
 #include <uv.h>
 
-static const double lag_bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5 };
+static const double lag_bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.025,
+                                     0.05,   0.1,   0.25,   0.5,   1,    2.5,  5 };
 static struct metric_vec *lag;
 METRIC_OF_PROCESS(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
-                  "Duration of one iteration of a thread's event loop. Events on that thread can be delayed by this much.", .vec_labels = "loop",
-                  .bounds = lag_bounds, .bounds_count = ARRAY_LEN(lag_bounds));
+                  "Duration of one iteration of a thread's event loop. Events on that thread can "
+                  "be delayed by this much.",
+                  .vec_labels = "loop", .bounds = lag_bounds,
+                  .bounds_count = ARRAY_LEN(lag_bounds));
 
 /* How long loop_free() waits for requests on libuv's pool. */
 static const int64_t CLOSE_WAIT_NS = 1000000000;
@@ -59,7 +62,7 @@ struct loop {
 
 struct loop_poll {
     uv_poll_t uv; /* first: libuv gives it back by address */
-    int events; /* libuv's; what is watched */
+    int events;   /* libuv's; what is watched */
     void (*ready)(void *arg, unsigned events);
     void *arg;
 };
@@ -101,7 +104,8 @@ static void run_deferred(struct loop *l)
 
 static void run_posted(struct loop *l)
 {
-    struct loop_call *stack = atomic_exchange_explicit(&l->posted, NULL, memory_order_acquire), *list = NULL;
+    struct loop_call *stack = atomic_exchange_explicit(&l->posted, NULL, memory_order_acquire),
+                     *list = NULL;
     while (stack) { /* newest first: turn it round */
         struct loop_call *next = stack->next;
         stack->next = list;
@@ -241,8 +245,8 @@ struct loop *loop_new(const char *name)
          uv_idle_init(&l->uv, &l->awake);
     ASSERT(rc == 0);
     l->timer.data = l->wake.data = l->prepare.data = l->check.data = l;
-    rc = uv_poll_start(&l->timer, UV_READABLE, on_timer) | uv_prepare_start(&l->prepare, on_prepare) |
-         uv_check_start(&l->check, on_check);
+    rc = uv_poll_start(&l->timer, UV_READABLE, on_timer) |
+         uv_prepare_start(&l->prepare, on_prepare) | uv_check_start(&l->check, on_check);
     ASSERT(rc == 0);
     l->owner = pthread_self();
     return l;
@@ -360,7 +364,8 @@ void loop_post(struct loop *l, struct loop_call *c)
     struct loop_call *head = atomic_load_explicit(&l->posted, memory_order_relaxed);
     do {
         c->next = head;
-    } while (!atomic_compare_exchange_weak_explicit(&l->posted, &head, c, memory_order_release, memory_order_relaxed));
+    } while (!atomic_compare_exchange_weak_explicit(&l->posted, &head, c, memory_order_release,
+                                                    memory_order_relaxed));
     if (!head)
         uv_async_send(&l->wake);
 }
@@ -371,7 +376,8 @@ static void on_poll(uv_poll_t *h, int status, int events)
     struct loop *l = h->data;
     loop_turn_begin(l);
     unsigned e = 0;
-    if (status < 0 && p->events) /* libuv stops watching a socket in error; its owner has yet to read the error */
+    if (status < 0 &&
+        p->events) /* libuv stops watching a socket in error; its owner has yet to read the error */
         uv_poll_start(h, p->events, on_poll);
     if (status < 0 || (events & UV_DISCONNECT))
         e |= LOOP_HANGUP;
@@ -383,7 +389,8 @@ static void on_poll(uv_poll_t *h, int status, int events)
     run_deferred(l);
 }
 
-struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events), void *arg)
+struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events),
+                                void *arg)
 {
     struct loop_poll *p = MEM_NEW(struct loop_poll);
     int rc = uv_poll_init(&l->uv, &p->uv, fd);

@@ -22,11 +22,12 @@
 struct loop;
 struct uv_loop_s;
 
-struct loop *loop_new(const char *name);       /* the name is copied */
-struct loop *loop_new_timed(const char *name); /* one that must never block: its turns are in tocsin_loop_lag_seconds */
-void loop_free(struct loop *l);                /* not running; polls and mailboxes closed before */
-void loop_run(struct loop *l);   /* until loop_stop(); may be run again */
-void loop_stop(struct loop *l);  /* any thread; the current turn is finished first */
+struct loop *loop_new(const char *name); /* the name is copied */
+struct loop *loop_new_timed(
+    const char *name); /* one that must never block: its turns are in tocsin_loop_lag_seconds */
+void loop_free(struct loop *l); /* not running; polls and mailboxes closed before */
+void loop_run(struct loop *l);  /* until loop_stop(); may be run again */
+void loop_stop(struct loop *l); /* any thread; the current turn is finished first */
 /* One turn: waits for an event at most timeout_ms (-1: as long as it takes, 0: not at all). For tests and start-up. */
 void loop_turn(struct loop *l, int64_t timeout_ms);
 mono_ms loop_now(struct loop *l); /* the clock, read at most once per callback turn */
@@ -62,8 +63,9 @@ void loop_post(struct loop *l, struct loop_call *c);
 /* File descriptors. The loop does not own the fd; stop before closing it. */
 enum { LOOP_READ = 1, LOOP_WRITE = 2, LOOP_HANGUP = 4 };
 struct loop_poll;
-struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events), void *arg);
+struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events),
+                                void *arg);
 void loop_poll_set(struct loop_poll *p, unsigned events); /* 0: none */
-void loop_poll_free(struct loop_poll *p);                 /* ready is not called again; NULL is fine */
+void loop_poll_free(struct loop_poll *p); /* ready is not called again; NULL is fine */
 
 #endif

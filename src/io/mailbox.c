@@ -19,9 +19,14 @@
 #include <uv.h>
 
 static struct metric_vec *delivered, *refused, *queued;
-METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total", "Messages delivered to a thread through its mailbox.", .vec_labels = "mailbox");
-METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total", "Messages rejected because a mailbox was full or closed.", .vec_labels = "mailbox");
-METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued", "Messages that were waiting when a thread last read its mailbox.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total",
+                  "Messages delivered to a thread through its mailbox.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total",
+                  "Messages rejected because a mailbox was full or closed.",
+                  .vec_labels = "mailbox");
+METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued",
+                  "Messages that were waiting when a thread last read its mailbox.",
+                  .vec_labels = "mailbox");
 
 struct mailbox {
     uv_async_t wake; /* first: freed with it */
@@ -72,7 +77,7 @@ static void on_wake(uv_async_t *h)
     while (take(mb)) {
         deliver_one(mb);
         if (atomic_load_explicit(&mb->closed, memory_order_relaxed))
-            return; /* close() has delivered the rest */
+            return;                   /* close() has delivered the rest */
         if (clock_mono_ns() >= end) { /* after each: one may have been a thousand alerts */
             uv_async_send(&mb->wake);
             return;
@@ -80,7 +85,8 @@ static void on_wake(uv_async_t *h)
     }
 }
 
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, void (*deliver)(void *arg, struct mail *m), void *arg)
+struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
+                            void (*deliver)(void *arg, struct mail *m), void *arg)
 {
     ASSERT(capacity > 0);
     struct mailbox *mb = MEM_NEW(struct mailbox);
@@ -113,8 +119,8 @@ static bool post(struct mailbox *mb, const struct mail_bundle *b, size_t capacit
     struct mail *head = atomic_load_explicit(&mb->stack, memory_order_relaxed);
     do {
         b->oldest->next = head;
-    } while (!atomic_compare_exchange_weak_explicit(&mb->stack, &head, b->newest, memory_order_release,
-                                                    memory_order_relaxed));
+    } while (!atomic_compare_exchange_weak_explicit(&mb->stack, &head, b->newest,
+                                                    memory_order_release, memory_order_relaxed));
     if (!head)
         uv_async_send(&mb->wake);
     return true;

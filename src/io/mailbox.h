@@ -14,7 +14,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define MAILBOX_SLICE_MS 2 /* a thread that shares its core with four others is through with that in 10 ms */
+#define MAILBOX_SLICE_MS                                                                           \
+    2 /* a thread that shares its core with four others is through with that in 10 ms */
 
 struct mail {
     struct mail *next;
@@ -29,7 +30,8 @@ struct mail_bundle {
 void mail_bundle_add(struct mail_bundle *b, struct mail *m);
 
 /* deliver takes over the message. The name, which is copied, labels the tocsin_mailbox_* metrics. */
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, void (*deliver)(void *arg, struct mail *m), void *arg);
+struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
+                            void (*deliver)(void *arg, struct mail *m), void *arg);
 /* From now on posts are refused; what is queued goes to deliver at once. */
 void mailbox_close(struct mailbox *mb);
 /* After close and when no thread can post any more. NULL is fine. */

@@ -23,9 +23,10 @@ static bool default_interface_v4(char name[IF_NAMESIZE])
     if (!f)
         return false;
     while (!found && fgets(line, sizeof line, f)) {
-        char device[IF_NAMESIZE + 1], destination[16], gateway[16], flags[8], refs[16], use[16], metric[16], mask[16];
-        found = sscanf(line, "%16s %15s %15s %7s %15s %15s %15s %15s", device, destination, gateway, flags, refs, use,
-                       metric, mask) == 8 &&
+        char device[IF_NAMESIZE + 1], destination[16], gateway[16], flags[8], refs[16], use[16],
+            metric[16], mask[16];
+        found = sscanf(line, "%16s %15s %15s %7s %15s %15s %15s %15s", device, destination, gateway,
+                       flags, refs, use, metric, mask) == 8 &&
                 strcmp(destination, "00000000") == 0 && strcmp(mask, "00000000") == 0;
         if (found)
             snprintf(name, IF_NAMESIZE, "%.15s", device);
@@ -44,8 +45,10 @@ static bool default_interface_v6(char name[IF_NAMESIZE])
         return false;
     while (!found && fgets(line, sizeof line, f)) {
         char destination[33], length[3], device[IF_NAMESIZE + 1];
-        found = sscanf(line, "%32s %2s %*s %*s %*s %*s %*s %*s %*s %16s", destination, length, device) == 3 &&
-                strcmp(length, "00") == 0 && strspn(destination, "0") == 32 && strcmp(device, "lo") != 0;
+        found = sscanf(line, "%32s %2s %*s %*s %*s %*s %*s %*s %*s %16s", destination, length,
+                       device) == 3 &&
+                strcmp(length, "00") == 0 && strspn(destination, "0") == 32 &&
+                strcmp(device, "lo") != 0;
         if (found)
             snprintf(name, IF_NAMESIZE, "%.15s", device);
     }
@@ -87,8 +90,8 @@ static bool pick(bool private_one, struct ip *out)
         return false;
     for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
         struct addr a;
-        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) || !forwardable(&a.ip) ||
-            is_private(&a.ip) != private_one || rank(i, &a.ip, name) >= best)
+        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) ||
+            !forwardable(&a.ip) || is_private(&a.ip) != private_one || rank(i, &a.ip, name) >= best)
             continue;
         best = rank(i, &a.ip, name);
         *out = a.ip;

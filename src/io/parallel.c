@@ -18,7 +18,8 @@ static void work(void *arg)
         j->one(j->job, i);
 }
 
-void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i), void *job)
+void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
+                  void *job)
 {
     struct thread helpers[PARALLEL_THREADS_MAX] = { 0 };
     struct jobs j = { .n = n, .one = one, .job = job };

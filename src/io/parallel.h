@@ -7,6 +7,7 @@
 #define PARALLEL_THREADS_MAX 64
 
 /* Runs one(job, i) for each i < n, on this thread and up to `threads` others, and returns when all have returned. */
-void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i), void *job);
+void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
+                  void *job);
 
 #endif

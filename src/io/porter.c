@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 static struct {
-    pid_t pid;        /* 0: there is none */
+    pid_t pid; /* 0: there is none */
     int line;
     struct lock lock; /* one question at a time. Rank: leaf */
 } porter;
@@ -28,12 +28,17 @@ struct answer {
 static void answer_init(struct answer *a)
 {
     *a = (struct answer){ .code = EACCES, .part = { &a->code, sizeof a->code } };
-    a->message = (struct msghdr){ .msg_iov = &a->part, .msg_iovlen = 1, .msg_control = a->control, .msg_controllen = sizeof a->control };
+    a->message = (struct msghdr){ .msg_iov = &a->part,
+                                  .msg_iovlen = 1,
+                                  .msg_control = a->control,
+                                  .msg_controllen = sizeof a->control };
 }
 
 static void serve(int line, bool (*may_open)(void *arg, struct str path), void *arg)
 {
-    static const struct cmsghdr rights = { .cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS };
+    static const struct cmsghdr rights = { .cmsg_len = CMSG_LEN(sizeof(int)),
+                                           .cmsg_level = SOL_SOCKET,
+                                           .cmsg_type = SCM_RIGHTS };
     char path[PATH_MAX];
     for (ssize_t n; (n = recv(line, path, sizeof path, 0)) > 0;) {
         struct answer a;
@@ -97,7 +102,8 @@ int porter_open(const char *path)
     answer_init(&a);
     if (porter.pid) {
         lock_take(&porter.lock);
-        if (send(porter.line, path, strlen(path) + 1, MSG_NOSIGNAL) > 0 && recvmsg(porter.line, &a.message, MSG_CMSG_CLOEXEC) > 0 &&
+        if (send(porter.line, path, strlen(path) + 1, MSG_NOSIGNAL) > 0 &&
+            recvmsg(porter.line, &a.message, MSG_CMSG_CLOEXEC) > 0 &&
             a.message.msg_controllen >= CMSG_LEN(sizeof fd))
             memcpy(&fd, a.control + CMSG_LEN(0), sizeof fd);
         lock_give(&porter.lock);

@@ -9,7 +9,8 @@
 #include "base/err.h"
 #include "base/str.h"
 
-MUST_CHECK bool porter_start(bool (*may_open)(void *arg, struct str path), void *arg, struct err *err);
+MUST_CHECK bool porter_start(bool (*may_open)(void *arg, struct str path), void *arg,
+                             struct err *err);
 void porter_stop(void); /* fine if there is none */
 
 /* A descriptor that appends to the file, which is made if need be. -1 and errno; EACCES if it is not allowed or there is no porter. */

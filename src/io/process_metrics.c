@@ -13,18 +13,21 @@
 
 struct process_stats {
     struct fcounter cpu_seconds;
-    struct gauge open_fds, max_fds, virtual_memory_bytes, virtual_memory_max_bytes, resident_memory_bytes,
-        start_time_seconds;
+    struct gauge open_fds, max_fds, virtual_memory_bytes, virtual_memory_max_bytes,
+        resident_memory_bytes, start_time_seconds;
     struct fcounter network_receive_bytes, network_transmit_bytes;
 };
 
 static const struct metric_desc descs[] = {
     METRIC(FCOUNTER, struct process_stats, cpu_seconds, "process_cpu_seconds_total",
            "CPU time that all threads have consumed, in user mode and in the kernel."),
-    METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds", "Soft limit on file descriptors (RLIMIT_NOFILE)."),
-    METRIC(FCOUNTER, struct process_stats, network_receive_bytes, "process_network_receive_bytes_total",
+    METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds",
+           "Soft limit on file descriptors (RLIMIT_NOFILE)."),
+    METRIC(FCOUNTER, struct process_stats, network_receive_bytes,
+           "process_network_receive_bytes_total",
            "Incoming IP traffic of the process's network namespace."),
-    METRIC(FCOUNTER, struct process_stats, network_transmit_bytes, "process_network_transmit_bytes_total",
+    METRIC(FCOUNTER, struct process_stats, network_transmit_bytes,
+           "process_network_transmit_bytes_total",
            "Outgoing IP traffic of the process's network namespace."),
     METRIC(GAUGE, struct process_stats, open_fds, "process_open_fds", "File descriptors in use."),
     METRIC(GAUGE, struct process_stats, resident_memory_bytes, "process_resident_memory_bytes",
@@ -33,8 +36,8 @@ static const struct metric_desc descs[] = {
            "Unix time at which the process started."),
     METRIC(GAUGE, struct process_stats, virtual_memory_bytes, "process_virtual_memory_bytes",
            "Address space that the process has mapped."),
-    METRIC(GAUGE, struct process_stats, virtual_memory_max_bytes, "process_virtual_memory_max_bytes",
-           "Soft limit on the address space (RLIMIT_AS)."),
+    METRIC(GAUGE, struct process_stats, virtual_memory_max_bytes,
+           "process_virtual_memory_max_bytes", "Soft limit on the address space (RLIMIT_AS)."),
 };
 
 enum { TEXT_MAX = 8192 };

@@ -12,7 +12,8 @@
 void process_metrics_register(struct metric_registry *r);
 
 /* Both on any thread; 0 if /proc does not say. */
-uint64_t process_own_memory_bytes(void); /* resident, less the pages of files, which the kernel can take back */
-uint64_t machine_oom_kills(void);        /* since it booted, those in containers included */
+uint64_t process_own_memory_bytes(
+    void); /* resident, less the pages of files, which the kernel can take back */
+uint64_t machine_oom_kills(void); /* since it booted, those in containers included */
 
 #endif

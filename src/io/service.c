@@ -23,7 +23,8 @@ void service_begin(void)
         if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
             break;
     /* Without SIGPIPE and SIGXFSZ the write fails, and who made it says so. */
-    static const int ignored[] = { SIGPIPE, SIGXFSZ, SIGXCPU, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGPWR };
+    static const int ignored[] = { SIGPIPE, SIGXFSZ,   SIGXCPU, SIGUSR1, SIGUSR2,
+                                   SIGALRM, SIGVTALRM, SIGIO,   SIGPWR };
     for (size_t i = 0; i < ARRAY_LEN(ignored); i++)
         signal(ignored[i], SIG_IGN);
     for (int signo = SIGRTMIN; signo <= SIGRTMAX; signo++)
@@ -60,7 +61,9 @@ int64_t service_watchdog_ms(void)
     const char *of = getenv("WATCHDOG_PID"), *text = getenv("WATCHDOG_USEC");
     if (!text || (of && (!num_parse_u64(str_c(of), 10, &pid) || pid != (uint64_t)getpid())))
         return 0;
-    return num_parse_u64(str_c(text), 10, &us) && us <= (uint64_t)INT32_MAX * 1000 ? (int64_t)(us / 1000) : 0;
+    return num_parse_u64(str_c(text), 10, &us) && us <= (uint64_t)INT32_MAX * 1000
+               ? (int64_t)(us / 1000)
+               : 0;
 }
 
 size_t service_listen_fds(int *fd)
@@ -68,7 +71,8 @@ size_t service_listen_fds(int *fd)
     uint64_t pid, count;
     *fd = LISTEN_FDS_START;
     if (!num_parse_u64(str_c(getenv("LISTEN_PID")), 10, &pid) || pid != (uint64_t)getpid() ||
-        !num_parse_u64(str_c(getenv("LISTEN_FDS")), 10, &count) || count == 0 || count > LISTEN_FDS_MAX)
+        !num_parse_u64(str_c(getenv("LISTEN_FDS")), 10, &count) || count == 0 ||
+        count > LISTEN_FDS_MAX)
         return 0;
     for (int i = 0; i < (int)count; i++)
         fcntl(LISTEN_FDS_START + i, F_SETFD, FD_CLOEXEC);
@@ -86,7 +90,8 @@ bool service_files_free(unsigned n, unsigned share)
     int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
     if (fd < 0)
         return false;
-    bool ok = (uint64_t)fd < service_files_limit() * share / 256 && (n == 1 || service_files_free(n - 1, share));
+    bool ok = (uint64_t)fd < service_files_limit() * share / 256 &&
+              (n == 1 || service_files_free(n - 1, share));
     close(fd);
     return ok;
 }
@@ -96,5 +101,6 @@ bool service_has_files_left(struct err *err)
     uint64_t limit = service_files_limit(), spare = 0;
     for (uint64_t fd = 0; fd < limit && spare < FILES_SPARE; fd++)
         spare += fcntl((int)fd, F_GETFD) < 0;
-    return spare == FILES_SPARE || err_errno(err, EMFILE, "a limit of %d files leaves none for requests", (int)limit);
+    return spare == FILES_SPARE ||
+           err_errno(err, EMFILE, "a limit of %d files leaves none for requests", (int)limit);
 }

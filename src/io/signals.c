@@ -41,7 +41,8 @@ static void on_ready(void *arg, unsigned events)
         s->caught(s->arg, (int)info.ssi_signo);
 }
 
-struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg, struct err *err)
+struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg,
+                            struct err *err)
 {
     sigset_t set;
     ours(&set);

@@ -11,7 +11,8 @@
 
 void signals_block(void); /* SIGHUP, SIGINT, SIGTERM, SIGQUIT blocked (threads inherit that) */
 struct signals;
-struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg, struct err *err);
+struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg,
+                            struct err *err);
 void signals_free(struct signals *s);
 
 #endif

@@ -211,7 +211,8 @@ void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
     }
     if (!num_parse_u64(call->job->port, 10, &port) || port > 65535) {
         struct err err;
-        err_set(&err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(call->job->port));
+        err_set(&err, ERR_INVALID, "dial tcp: address %.*s: invalid port",
+                STR_ARG(call->job->port));
         broken(s, &err);
         return;
     }

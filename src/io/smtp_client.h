@@ -24,7 +24,8 @@ struct smtp_call { /* the caller's storage, as struct http_call */
     void *arg;
     struct smtp_call_state *state;
 };
-void smtp_client_send(struct smtp_client *c, struct smtp_call *call); /* done is never called from within */
+void smtp_client_send(struct smtp_client *c,
+                      struct smtp_call *call); /* done is never called from within */
 void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call);
 
 #endif

@@ -41,7 +41,8 @@ struct tcp {
     void *arg;
     struct addr local, remote;
     struct loop_timer timer; /* the deadline */
-    struct loop_timer later; /* in the next turn: a failure to be told, or decrypted bytes to be read */
+    struct loop_timer
+        later; /* in the next turn: a failure to be told, or decrypted bytes to be read */
     struct chunk *head, **tail;
     size_t queued, queued_max;
     bool ending, ended; /* our side is to be closed when the queue is empty; is closed */
@@ -274,7 +275,8 @@ bool tcp_write(struct tcp *c, struct str bytes)
     if (c->state == TCP_CLOSED || c->ending || bytes.n > c->queued_max - c->queued)
         return false;
     bool was_empty = c->head == NULL;
-    if (was_empty && c->state == TCP_OPEN && !c->tls && bytes.n > 0) { /* what the socket takes at once is not copied */
+    if (was_empty && c->state == TCP_OPEN && !c->tls &&
+        bytes.n > 0) { /* what the socket takes at once is not copied */
         ssize_t n = send(c->fd, bytes.p, bytes.n, MSG_NOSIGNAL);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             stream_error(c, "write", errno, &c->why);
@@ -336,7 +338,8 @@ static enum tls_result read_some(struct tcp *c, char *p, size_t n, size_t *got, 
 static void read_all(struct tcp *c)
 {
     static _Thread_local char buffer[READ_BYTES];
-    for (int i = 0; i < READS_PER_TURN && c->state == TCP_OPEN && !c->peer_ended && !c->freed; i++) {
+    for (int i = 0; i < READS_PER_TURN && c->state == TCP_OPEN && !c->peer_ended && !c->freed;
+         i++) {
         struct err why = { 0 };
         size_t got = 0;
         switch (read_some(c, buffer, sizeof buffer, &got, &why)) {
@@ -480,7 +483,8 @@ static void on_ready(void *arg, unsigned events)
                 c->events.drained(c->arg);
         }
         if ((events & LOOP_HANGUP) && c->state == TCP_OPEN && c->peer_ended) {
-            stream_error(c, "read", ECONNRESET, &why); /* nobody would read the error off the socket */
+            stream_error(c, "read", ECONNRESET,
+                         &why); /* nobody would read the error off the socket */
             close_with(c, &why);
         }
         break;
@@ -651,7 +655,8 @@ static void on_accept(void *arg, unsigned events)
     struct tcp_listener *t = arg;
     (void)events;
     t->open++; /* hold on to it: a callback may free it */
-    for (int i = 0; i < ACCEPTS_PER_TURN && !t->freed && t->open <= t->options.connections_max; i++) {
+    for (int i = 0; i < ACCEPTS_PER_TURN && !t->freed && t->open <= t->options.connections_max;
+         i++) {
         struct sockaddr_storage sa;
         socklen_t n = sizeof sa;
         int fd = accept4(t->fd, (struct sockaddr *)&sa, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
@@ -664,10 +669,11 @@ static void on_accept(void *arg, unsigned events)
     listener_let_go(t);
 }
 
-struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to, const struct tcp_listener_options *options,
-                                struct err *err)
+struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to,
+                                const struct tcp_listener_options *options, struct err *err)
 {
-    int fd = options->address.n || !bind_to ? listen_tcp(options->address, err) : listen_tcp_addr(bind_to, err);
+    int fd = options->address.n || !bind_to ? listen_tcp(options->address, err)
+                                            : listen_tcp_addr(bind_to, err);
     if (fd < 0)
         return NULL;
     struct tcp_listener *t = MEM_NEW(struct tcp_listener);

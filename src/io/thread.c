@@ -29,13 +29,14 @@ static void *run(void *p)
     return NULL;
 }
 
-bool thread_start(struct thread *t, const char *name, void (*main)(void *arg), void *arg, struct err *err)
+bool thread_start(struct thread *t, const char *name, void (*main)(void *arg), void *arg,
+                  struct err *err)
 {
     return thread_start_deep(t, name, THREAD_STACK_BYTES, main, arg, err);
 }
 
-bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes, void (*main)(void *arg), void *arg,
-                       struct err *err)
+bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
+                       void (*main)(void *arg), void *arg, struct err *err)
 {
     struct start *start = MEM_NEW(struct start);
     start->main = main;

@@ -20,7 +20,8 @@
 static const size_t BUNDLE_BYTES_MAX = (size_t)16 << 20; /* a distribution's has 0.2 MB */
 static const int64_t READ_EVERY_MS = 1000;
 
-bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, struct buf *out, struct err *err)
+bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, struct buf *out,
+                       struct err *err)
 {
     struct fs_stat st;
     size_t start = out->n;
@@ -45,7 +46,8 @@ bool watched_file_changed(struct watched_file *w)
     if (!w->fs->stat(w->fs, w->path, &st, &ignored))
         return true;
     int64_t now = clock_mono().ms;
-    if (st.size_bytes == w->size_bytes && st.mtime_ms == w->mtime_ms && now - atomic_load(&w->read_at_ms) < READ_EVERY_MS)
+    if (st.size_bytes == w->size_bytes && st.mtime_ms == w->mtime_ms &&
+        now - atomic_load(&w->read_at_ms) < READ_EVERY_MS)
         return false;
     atomic_store(&w->read_at_ms, now);
     struct buf b = { 0 };
@@ -66,8 +68,8 @@ void watched_file_deinit(struct watched_file *w)
 }
 
 /* The text itself, or the file's content. */
-static bool material(struct str inline_text, struct str path, struct fs *fs, struct watched_file *w, struct buf *out,
-                     struct err *err)
+static bool material(struct str inline_text, struct str path, struct fs *fs, struct watched_file *w,
+                     struct buf *out, struct err *err)
 {
     if (inline_text.n) {
         buf_str(out, inline_text);
@@ -127,8 +129,8 @@ static const struct name curves[] = {
     { "X25519", "+GROUP-X25519" },
 };
 
-static bool add_names(struct buf *b, struct str_list wanted, const struct name *known, size_t known_count,
-                      const char *what, struct err *err)
+static bool add_names(struct buf *b, struct str_list wanted, const struct name *known,
+                      size_t known_count, const char *what, struct err *err)
 {
     for (size_t i = 0; i < wanted.n; i++) {
         size_t k = 0;
@@ -141,7 +143,8 @@ static bool add_names(struct buf *b, struct str_list wanted, const struct name *
     return true;
 }
 
-static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool with_13, struct err *err)
+static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool with_13,
+                        struct err *err)
 {
     struct str_list ciphers = { spec->cipher_suites, spec->cipher_suites_count },
                     groups = { spec->curves, spec->curves_count };
@@ -154,7 +157,8 @@ static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool 
 }
 
 /* A priority string from versions (defaults filled in), suites and curves. */
-static bool make_priority(gnutls_priority_t *out, int min, int max, const struct tls_server_spec *spec, struct err *err)
+static bool make_priority(gnutls_priority_t *out, int min, int max,
+                          const struct tls_server_spec *spec, struct err *err)
 {
     struct buf b = { 0 };
     min = min == HTTP_TLS_DEFAULT ? HTTP_TLS_12 : min;
@@ -166,7 +170,8 @@ static bool make_priority(gnutls_priority_t *out, int min, int max, const struct
     bool ok = !spec || add_choices(&b, spec, max == HTTP_TLS_13, err);
     if (ok && min > max)
         ok = err_set(err, ERR_INVALID,
-                     "tls_config.max_version must be greater than or equal to tls_config.min_version if both are specified");
+                     "tls_config.max_version must be greater than or equal to "
+                     "tls_config.min_version if both are specified");
     if (ok) {
         const char *at;
         int rc = gnutls_priority_init(out, b.p, &at);
@@ -184,8 +189,8 @@ static gnutls_datum_t datum(const struct buf *b)
     return (gnutls_datum_t){ .data = (unsigned char *)b->p, .size = u32_from_size(b->n) };
 }
 
-static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *cert, const struct buf *key,
-                     struct err *err)
+static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *cert,
+                     const struct buf *key, struct err *err)
 {
     if (cert->n == 0 && key->n == 0)
         return true;
@@ -211,7 +216,9 @@ static bool add_unseen(gnutls_x509_trust_list_t list, struct str pem, struct map
         buf_str(&one, str_sub(pem, 0, at + end.n));
         const gnutls_datum_t d = datum(&one);
         if (!map64_put(seen, str_hash(str_trim(buf_view(&one)), 0), seen))
-            any = gnutls_x509_trust_list_add_trust_mem(list, &d, NULL, GNUTLS_X509_FMT_PEM, GNUTLS_TL_USE_IN_TLS, 0) > 0 || any;
+            any = gnutls_x509_trust_list_add_trust_mem(list, &d, NULL, GNUTLS_X509_FMT_PEM,
+                                                       GNUTLS_TL_USE_IN_TLS, 0) > 0 ||
+                  any;
     }
     buf_deinit(&one);
     return any;
@@ -226,8 +233,9 @@ bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct e
 }
 
 /* The first that can be read counts. Debian's, Fedora's, SUSE's, OpenELEC's, CentOS's, Alpine's. */
-#define SYSTEM_BUNDLES                                                                                                    \
-    "/etc/ssl/certs/ca-certificates.crt:/etc/pki/tls/certs/ca-bundle.crt:/etc/ssl/ca-bundle.pem:/etc/pki/tls/cacert.pem:" \
+#define SYSTEM_BUNDLES                                                                             \
+    "/etc/ssl/certs/ca-certificates.crt:/etc/pki/tls/certs/ca-bundle.crt:/etc/ssl/ca-bundle.pem:/" \
+    "etc/pki/tls/cacert.pem:"                                                                      \
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem:/etc/ssl/cert.pem"
 #define SYSTEM_FOLDERS "/etc/ssl/certs:/etc/pki/tls/certs"
 
@@ -306,7 +314,8 @@ void tls_wipe(struct buf *b)
     buf_deinit(b);
 }
 
-struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs *fs, struct err *err)
+struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs *fs,
+                                   struct err *err)
 {
     struct tls_server *s = MEM_NEW(struct tls_server);
     struct buf ca = { 0 }, cert = { 0 }, key = { 0 };
@@ -317,8 +326,8 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
     ASSERT(rc == 0);
     bool ok = material(spec->client_ca, spec->client_ca_file, fs, &s->files[0], &ca, err) &&
               material(spec->cert, spec->cert_file, fs, &s->files[1], &cert, err) &&
-              material(spec->key, spec->key_file, fs, &s->files[2], &key, err) && set_pair(s->cred, &cert, &key, err) &&
-              (ca.n == 0 || set_trust(s->cred, &ca, err)) &&
+              material(spec->key, spec->key_file, fs, &s->files[2], &key, err) &&
+              set_pair(s->cred, &cert, &key, err) && (ca.n == 0 || set_trust(s->cred, &ca, err)) &&
               make_priority(&s->priority, spec->min_version, spec->max_version, spec, err);
     if (ok && spec->allowed_sans_count) {
         struct str *sans = arena_alloc_array(&s->arena, spec->allowed_sans_count, sizeof *sans);
@@ -375,8 +384,8 @@ bool tls_server_changed(struct tls_server *s)
 }
 
 static int give_own(gnutls_session_t session, const gnutls_datum_t *req_ca_dn, int nreqs,
-                    const gnutls_pk_algorithm_t *pk_algos, int pk_algos_length, gnutls_pcert_st **pcert,
-                    unsigned int *pcert_length, gnutls_privkey_t *privkey)
+                    const gnutls_pk_algorithm_t *pk_algos, int pk_algos_length,
+                    gnutls_pcert_st **pcert, unsigned int *pcert_length, gnutls_privkey_t *privkey)
 {
     (void)req_ca_dn, (void)nreqs, (void)pk_algos, (void)pk_algos_length;
     struct tls_client *c = tls_client_of(session);
@@ -411,19 +420,22 @@ static void keep_own(struct tls_client *c)
         gnutls_certificate_set_retrieve_function2(c->cred, give_own);
 }
 
-struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs, struct err *err)
+struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
+                                   struct err *err)
 {
     struct tls_client *c = MEM_NEW(struct tls_client);
     struct buf ca = { 0 }, cert = { 0 }, key = { 0 };
     atomic_init(&c->refs, 1);
     c->insecure = config->insecure_skip_verify;
-    c->server_name = str_of(mem_dup(config->server_name.p, config->server_name.n), config->server_name.n);
+    c->server_name =
+        str_of(mem_dup(config->server_name.p, config->server_name.n), config->server_name.n);
     int rc = gnutls_certificate_allocate_credentials(&c->cred);
     ASSERT(rc == 0);
     bool ok = material(config->ca, config->ca_file, fs, &c->files[0], &ca, err) &&
               material(config->cert, config->cert_file, fs, &c->files[1], &cert, err) &&
               material(config->key, config->key_file, fs, &c->files[2], &key, err) &&
-              set_pair(c->cred, &cert, &key, err) && ((ca.n == 0 && config->ca_file.n == 0) || set_trust(c->cred, &ca, err)) &&
+              set_pair(c->cred, &cert, &key, err) &&
+              ((ca.n == 0 && config->ca_file.n == 0) || set_trust(c->cred, &ca, err)) &&
               make_priority(&c->priority, config->min_version, config->max_version, NULL, err);
     if (ok && cert.n)
         keep_own(c);
@@ -438,14 +450,16 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
     return NULL;
 }
 
-bool tls_check_client_config(const struct http_client_config *config, struct fs *fs, struct err *err)
+bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
+                             struct err *err)
 {
     struct http_tls_config own = config->tls_config;
     if (!http_client_config_check_build(config, err))
         return false;
     if (own.ca.n + own.ca_file.n + own.cert.n + own.cert_file.n + own.key.n + own.key_file.n == 0)
         return true;
-    own.insecure_skip_verify = true; /* the system's authorities are nobody's mistake, and take their time */
+    own.insecure_skip_verify =
+        true; /* the system's authorities are nobody's mistake, and take their time */
     struct tls_client *c = tls_client_load(&own, fs, err);
     tls_client_release(c);
     return c != NULL;

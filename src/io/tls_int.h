@@ -24,8 +24,8 @@ struct watched_file {
     uint8_t digest[SHA256_BYTES];
 };
 #define WATCHED_FILE_BYTES_MAX (1024 * 1024)
-MUST_CHECK bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, struct buf *out,
-                                  struct err *err);
+MUST_CHECK bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path,
+                                  struct buf *out, struct err *err);
 bool watched_file_changed(struct watched_file *w);
 void watched_file_deinit(struct watched_file *w);
 
@@ -74,7 +74,8 @@ MUST_CHECK bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pe
 void tls_add_system_authorities(gnutls_x509_trust_list_t list);
 
 /* Is the session's peer one that may be called `name`? `status` is what GnuTLS found of its chain. Errors in Go's words. */
-MUST_CHECK bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name, struct err *err);
+MUST_CHECK bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name,
+                                 struct err *err);
 bool tls_explain_error(gnutls_session_t session, int code, struct err *err);
 
 #endif

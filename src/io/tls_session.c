@@ -24,7 +24,8 @@ struct tls_session {
 /* ---- Certificates ---- */
 
 /* The names of a certificate: DNS, IP, e-mail, URI; calls visit with each until it returns true. */
-static bool any_name(gnutls_x509_crt_t crt, bool (*visit)(void *arg, int type, struct str name), void *arg)
+static bool any_name(gnutls_x509_crt_t crt, bool (*visit)(void *arg, int type, struct str name),
+                     void *arg)
 {
     for (unsigned i = 0;; i++) {
         char text[1024];
@@ -78,11 +79,14 @@ static int verify_client(gnutls_session_t session)
     gnutls_x509_crt_t crt;
     ASSERT(s != NULL);
     if (!peer_certificate(session, &crt)) /* required ones are GnuTLS's to refuse */
-        return s->allowed_sans_count || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+        return s->allowed_sans_count || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
+               s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     int refused = 0;
-    if (s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY) {
+    if (s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
+        s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY) {
         char purpose[] = GNUTLS_KP_TLS_WWW_CLIENT;
-        gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID, .data = (unsigned char *)purpose };
+        gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
+                                       .data = (unsigned char *)purpose };
         unsigned status = 0;
         refused = gnutls_certificate_verify_peers(session, &data, 1, &status) != 0 || status != 0;
     }
@@ -92,7 +96,8 @@ static int verify_client(gnutls_session_t session)
     return refused;
 }
 
-static int before_certificate(gnutls_session_t session, unsigned type, unsigned when, unsigned incoming, const gnutls_datum_t *message)
+static int before_certificate(gnutls_session_t session, unsigned type, unsigned when,
+                              unsigned incoming, const gnutls_datum_t *message)
 {
     (void)type, (void)when, (void)message;
     if (incoming)
@@ -104,14 +109,17 @@ static int before_certificate(gnutls_session_t session, unsigned type, unsigned 
  * encrypt-then-MAC: so that begins when they have been agreed on. */
 void tls_overlook_peers_key_usage(gnutls_session_t session)
 {
-    gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_CERTIFICATE_PKT, GNUTLS_HOOK_PRE, before_certificate);
+    gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_CERTIFICATE_PKT, GNUTLS_HOOK_PRE,
+                                       before_certificate);
 }
 
 bool tls_server_apply(struct tls_server *s, struct gnutls_session_int *session)
 {
     bool asks = s->client_auth != TLS_CLIENT_AUTH_NONE;
-    bool requires = s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
-                    s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    bool
+        requires
+    = s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
+      s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     gnutls_db_set_ptr(session, s);
     gnutls_certificate_server_set_request(session, !asks      ? GNUTLS_CERT_IGNORE
                                                    : requires ? GNUTLS_CERT_REQUIRE
@@ -158,19 +166,29 @@ static bool refuse_name(gnutls_x509_crt_t crt, const struct wanted_name *w, stru
     char common[256];
     size_t n = sizeof common;
     if (w->others.n)
-        return err_set(err, ERR_IO, NOT_VERIFIED "certificate is valid for %.*s, not %.*s", STR_ARG(buf_view(&w->others)),
-                       STR_ARG(w->name));
+        return err_set(err, ERR_IO, NOT_VERIFIED "certificate is valid for %.*s, not %.*s",
+                       STR_ARG(buf_view(&w->others)), STR_ARG(w->name));
     if (w->type == GNUTLS_SAN_IPADDRESS)
-        return err_set(err, ERR_IO, NOT_VERIFIED "cannot validate certificate for %.*s because it doesn't contain any IP SANs",
-                       STR_ARG(w->name));
-    if (gnutls_x509_crt_get_dn_by_oid(crt, GNUTLS_OID_X520_COMMON_NAME, 0, 0, common, &n) == 0 && host_matches(str_of(common, n), w->name))
-        return err_set(err, ERR_IO, NOT_VERIFIED "certificate relies on legacy Common Name field, use SANs instead");
-    return err_set(err, ERR_IO, NOT_VERIFIED "certificate is not valid for any names, but wanted to match %.*s", STR_ARG(w->name));
+        return err_set(
+            err, ERR_IO,
+            NOT_VERIFIED
+            "cannot validate certificate for %.*s because it doesn't contain any IP SANs",
+            STR_ARG(w->name));
+    if (gnutls_x509_crt_get_dn_by_oid(crt, GNUTLS_OID_X520_COMMON_NAME, 0, 0, common, &n) == 0 &&
+        host_matches(str_of(common, n), w->name))
+        return err_set(err, ERR_IO,
+                       NOT_VERIFIED
+                       "certificate relies on legacy Common Name field, use SANs instead");
+    return err_set(err, ERR_IO,
+                   NOT_VERIFIED "certificate is not valid for any names, but wanted to match %.*s",
+                   STR_ARG(w->name));
 }
 
 static bool has_name(gnutls_session_t session, struct str name, struct err *err)
 {
-    struct wanted_name w = { .type = GNUTLS_SAN_DNSNAME, .name = str_ends(name, STR(".")) ? str_sub(name, 0, name.n - 1) : name };
+    struct wanted_name w = { .type = GNUTLS_SAN_DNSNAME,
+                             .name =
+                                 str_ends(name, STR(".")) ? str_sub(name, 0, name.n - 1) : name };
     struct buf address = { 0 };
     struct ip ip;
     gnutls_x509_crt_t crt;
@@ -214,7 +232,8 @@ bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name
 static const struct {
     gnutls_alert_description_t alert;
     const char *text;
-} alert_texts[] = { /* Go's crypto/tls */
+} alert_texts[] = {
+    /* Go's crypto/tls */
     { GNUTLS_A_UNEXPECTED_MESSAGE, "unexpected message" },
     { GNUTLS_A_BAD_RECORD_MAC, "bad record MAC" },
     { GNUTLS_A_RECORD_OVERFLOW, "record overflow" },
@@ -251,7 +270,8 @@ bool tls_explain_error(gnutls_session_t session, int code, struct err *err)
     if (code == GNUTLS_E_PREMATURE_TERMINATION)
         return err_set(err, ERR_IO, "unexpected EOF");
     if (code == GNUTLS_E_PULL_ERROR || code == GNUTLS_E_PUSH_ERROR)
-        return err_errno(err, errno ? errno : ECONNRESET, "%s", code == GNUTLS_E_PULL_ERROR ? "read" : "write");
+        return err_errno(err, errno ? errno : ECONNRESET, "%s",
+                         code == GNUTLS_E_PULL_ERROR ? "read" : "write");
     if (code == GNUTLS_E_UNSUPPORTED_VERSION_PACKET || code == GNUTLS_E_UNEXPECTED_PACKET_LENGTH)
         return err_set(err, ERR_IO, "tls: first record does not look like a TLS handshake");
     return err_set(err, ERR_IO, "tls: %s", gnutls_strerror(code));
@@ -265,7 +285,8 @@ static struct tls_session *session_new(int fd, unsigned flags)
     int rc = gnutls_init(&s->gnutls, flags | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL);
     ASSERT(rc == 0);
     gnutls_transport_set_int(s->gnutls, fd);
-    gnutls_handshake_set_timeout(s->gnutls, GNUTLS_INDEFINITE_TIMEOUT); /* deadlines are the owner's */
+    gnutls_handshake_set_timeout(s->gnutls,
+                                 GNUTLS_INDEFINITE_TIMEOUT); /* deadlines are the owner's */
     return s;
 }
 
@@ -284,9 +305,11 @@ static int verify_server(gnutls_session_t gnutls)
         return 0;
     unsigned status = 0;
     char purpose[] = GNUTLS_KP_TLS_WWW_SERVER;
-    gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID, .data = (unsigned char *)purpose };
+    gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
+                                   .data = (unsigned char *)purpose };
     int rc = gnutls_certificate_verify_peers(gnutls, &data, 1, &status);
-    return !(rc == 0 ? tls_judge_server(gnutls, status, s->name, &s->refused) : tls_explain_error(gnutls, rc, &s->refused));
+    return !(rc == 0 ? tls_judge_server(gnutls, status, s->name, &s->refused)
+                     : tls_explain_error(gnutls, rc, &s->refused));
 }
 
 struct tls_session *tls_session_client(struct tls_client *c, int fd, struct str server_name)
@@ -365,7 +388,8 @@ enum tls_result tls_session_handshake(struct tls_session *s, struct err *err)
     }
 }
 
-enum tls_result tls_session_read(struct tls_session *s, void *p, size_t n, size_t *got, struct err *err)
+enum tls_result tls_session_read(struct tls_session *s, void *p, size_t n, size_t *got,
+                                 struct err *err)
 {
     ASSERT(s->handshake_done);
     for (;;) {

@@ -30,7 +30,8 @@ static void on_ready(void *arg, unsigned events)
     for (int i = 0; i < PACKETS_PER_TURN && !u->closed; i++) {
         struct sockaddr_storage sa;
         socklen_t sa_n = sizeof sa;
-        ssize_t n = recvfrom(u->fd, u->buffer, sizeof u->buffer, MSG_DONTWAIT, (struct sockaddr *)&sa, &sa_n);
+        ssize_t n = recvfrom(u->fd, u->buffer, sizeof u->buffer, MSG_DONTWAIT,
+                             (struct sockaddr *)&sa, &sa_n);
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
@@ -68,7 +69,8 @@ static bool bind_socket(struct udp *u, const struct addr *bind_to, struct err *e
         return false;
     }
     n = sizeof sa;
-    return getsockname(u->fd, (struct sockaddr *)&sa, &n) == 0 && addr_from_sockaddr(&u->local, (struct sockaddr *)&sa);
+    return getsockname(u->fd, (struct sockaddr *)&sa, &n) == 0 &&
+           addr_from_sockaddr(&u->local, (struct sockaddr *)&sa);
 }
 
 static void raise_buffer(int fd, int bytes)
@@ -83,7 +85,8 @@ static void raise_buffer(int fd, int bytes)
 }
 
 struct udp *udp_open(struct loop *l, const struct addr *bind_to, int receive_bytes,
-                     void (*packet)(void *arg, const struct addr *from, struct str bytes), void *arg, struct err *err)
+                     void (*packet)(void *arg, const struct addr *from, struct str bytes),
+                     void *arg, struct err *err)
 {
     struct udp *u = MEM_NEW(struct udp);
     u->loop = l;
@@ -130,7 +133,8 @@ bool udp_send(struct udp *u, const struct addr *to, struct str bytes, struct err
     socklen_t n = addr_to_sockaddr(&target, &sa);
     ssize_t sent;
     do
-        sent = sendto(u->fd, bytes.p, bytes.n, MSG_NOSIGNAL | MSG_DONTWAIT, (struct sockaddr *)&sa, n);
+        sent =
+            sendto(u->fd, bytes.p, bytes.n, MSG_NOSIGNAL | MSG_DONTWAIT, (struct sockaddr *)&sa, n);
     while (sent < 0 && errno == EINTR);
     if (sent == (ssize_t)bytes.n)
         return true;

@@ -8,6 +8,7 @@
 #include "io/tls.h"
 
 /* As tls_server_load(). */
-MUST_CHECK struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c, struct err *err);
+MUST_CHECK struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c,
+                                           struct err *err);
 
 #endif

@@ -10,7 +10,8 @@
 
 #define ZONES_MAX 1024
 
-struct zone *zones_get(struct str name);             /* borrowed for ever; NULL: unknown */
-struct zone *zones_hook(void *arg, struct str name); /* the same as a template hook; arg is not used */
+struct zone *zones_get(struct str name); /* borrowed for ever; NULL: unknown */
+struct zone *zones_hook(void *arg,
+                        struct str name); /* the same as a template hook; arg is not used */
 
 #endif

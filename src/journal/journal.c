@@ -46,10 +46,10 @@ struct journal {
     struct pending *pending; /* oldest first */
     size_t pending_count, pending_capacity;
     struct buf spare, spare_proposed; /* J5 */
-    uint64_t ticket;          /* of the last record */
-    uint64_t segment;         /* that new records go to */
-    uint64_t segment_bytes;   /* given to it so far */
-    bool segment_used;        /* some of it was written */
+    uint64_t ticket;                  /* of the last record */
+    uint64_t segment;                 /* that new records go to */
+    uint64_t segment_bytes;           /* given to it so far */
+    bool segment_used;                /* some of it was written */
     size_t buffered_bytes;
     bool under_way;
 
@@ -58,18 +58,19 @@ struct journal {
     uint64_t file_segment;
     struct buf file_path;
     uint64_t good_bytes;
-    bool torn;          /* J3 */
-    bool unsynced;      /* file has bytes that were not synced */
-    bool doubtful;      /* a sync of file failed: what was written before may be gone (J6) */
-    bool dir_unsynced;  /* a segment was created since the directory was synced */
-    uint64_t dropped;   /* segments below this are gone */
+    bool torn;         /* J3 */
+    bool unsynced;     /* file has bytes that were not synced */
+    bool doubtful;     /* a sync of file failed: what was written before may be gone (J6) */
+    bool dir_unsynced; /* a segment was created since the directory was synced */
+    uint64_t dropped;  /* segments below this are gone */
 };
 
 /* Names */
 
 static void segment_path(const struct journal *j, uint64_t segment, struct buf *path)
 {
-    buf_printf(path, "%.*s/%.*s%llu", STR_ARG(buf_view(&j->dir)), STR_ARG(name_prefix), (unsigned long long)segment);
+    buf_printf(path, "%.*s/%.*s%llu", STR_ARG(buf_view(&j->dir)), STR_ARG(name_prefix),
+               (unsigned long long)segment);
 }
 
 static bool segment_of_name(struct str name, uint64_t *segment)
@@ -134,7 +135,8 @@ static bool read_frame(struct str rest, uint8_t *type, struct str *payload)
 /* Steps over a damaged frame whose length still leads to a sound one. No frame is searched for: payloads hold what clients sent. */
 static bool skip_frame(struct str *rest, uint8_t *type, struct str *payload)
 {
-    struct str behind = rest->n < HEAD_BYTES ? STR_EMPTY : str_from(*rest, HEAD_BYTES + (size_t)get_le32(rest->p));
+    struct str behind =
+        rest->n < HEAD_BYTES ? STR_EMPTY : str_from(*rest, HEAD_BYTES + (size_t)get_le32(rest->p));
     if (!read_frame(behind, type, payload))
         return false;
     *rest = behind;
@@ -142,8 +144,8 @@ static bool skip_frame(struct str *rest, uint8_t *type, struct str *payload)
 }
 
 /* Hands the sound frames before a tear to `replay`; *good is where they end. */
-static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg, struct journal_stats *stats,
-                         uint64_t *good, struct err *err)
+static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
+                         struct journal_stats *stats, uint64_t *good, struct err *err)
 {
     struct str rest = bytes, payload;
     uint8_t type;
@@ -179,7 +181,8 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     /* What the process before had written and not synced was read all the same: from now on it counts, and must last. */
     struct err unsynced;
     if (ok && !fs->sync(fs, f, &unsynced))
-        log_warn("A segment of the journal cannot be synced", LOG_STR("file", buf_view(&path)), LOG_ERR(&unsynced));
+        log_warn("A segment of the journal cannot be synced", LOG_STR("file", buf_view(&path)),
+                 LOG_ERR(&unsynced));
     if (mapped)
         fs->unmap(fs, &map);
     if (f)
@@ -191,8 +194,9 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     return ok;
 }
 
-bool journal_open(struct journal **out, struct fs *fs, struct str dir, const struct journal_options *options,
-                  journal_replay *replay, void *arg, struct journal_stats *stats, struct err *err)
+bool journal_open(struct journal **out, struct fs *fs, struct str dir,
+                  const struct journal_options *options, journal_replay *replay, void *arg,
+                  struct journal_stats *stats, struct err *err)
 {
     struct journal *j = MEM_NEW(struct journal);
     j->fs = fs;
@@ -251,19 +255,22 @@ static struct pending *pending_tail(struct journal *j)
         return &j->pending[j->pending_count - 1];
     MEM_RESERVE(j->pending, j->pending_capacity, j->pending_count + 1);
     struct pending *p = &j->pending[j->pending_count++];
-    *p = (struct pending){ .noted = j->spare, .proposed = j->spare_proposed, .segment = j->segment };
+    *p =
+        (struct pending){ .noted = j->spare, .proposed = j->spare_proposed, .segment = j->segment };
     j->spare = j->spare_proposed = (struct buf){ 0 };
     return p;
 }
 
-static bool add(struct journal *j, bool proposed, uint8_t type, struct str payload, uint64_t *ticket, struct err *err)
+static bool add(struct journal *j, bool proposed, uint8_t type, struct str payload,
+                uint64_t *ticket, struct err *err)
 {
     if (payload.n > JOURNAL_RECORD_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "journal: record of %zu bytes is larger than %u", payload.n,
                        JOURNAL_RECORD_BYTES_MAX);
     size_t frame_bytes = HEAD_BYTES + payload.n;
     if (j->buffered_bytes + frame_bytes > j->options.buffer_bytes_max)
-        return err_set(err, ERR_LIMIT, "journal: %zu bytes wait for the disk, no more are taken", j->buffered_bytes);
+        return err_set(err, ERR_LIMIT, "journal: %zu bytes wait for the disk, no more are taken",
+                       j->buffered_bytes);
     if (j->segment_bytes + frame_bytes > j->options.segment_bytes_max)
         journal_rotate(j);
     struct pending *p = pending_tail(j);
@@ -282,12 +289,14 @@ static bool add(struct journal *j, bool proposed, uint8_t type, struct str paylo
     return true;
 }
 
-bool journal_append(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket, struct err *err)
+bool journal_append(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
+                    struct err *err)
 {
     return add(j, false, type, payload, ticket, err);
 }
 
-bool journal_propose(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket, struct err *err)
+bool journal_propose(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
+                     struct err *err)
 {
     return add(j, true, type, payload, ticket, err);
 }
@@ -328,7 +337,9 @@ bool journal_take(struct journal *j, struct journal_batch *batch)
     struct pending p = j->pending[0];
     ASSERT(j->pending_count == 1 || p.segment < j->pending[1].segment); /* J2 */
     memmove(j->pending, j->pending + 1, --j->pending_count * sizeof *j->pending);
-    *batch = (struct journal_batch){ .j = j, .segment = p.segment, .last = p.last, .noted_bytes = p.noted.n };
+    *batch = (struct journal_batch){
+        .j = j, .segment = p.segment, .last = p.last, .noted_bytes = p.noted.n
+    };
     atomic_init(&batch->fate, FATE_OPEN);
     buf_str(&p.noted, buf_view(&p.proposed));
     batch->bytes = p.noted;
@@ -347,7 +358,8 @@ bool journal_take(struct journal *j, struct journal_batch *batch)
 bool journal_recall(struct journal_batch *batch)
 {
     int open = FATE_OPEN;
-    return atomic_compare_exchange_strong(&batch->fate, &open, FATE_RECALLED) || open == FATE_RECALLED;
+    return atomic_compare_exchange_strong(&batch->fate, &open, FATE_RECALLED) ||
+           open == FATE_RECALLED;
 }
 
 /* J2, J6: the batch first, then what came in meanwhile, all in one. */
@@ -431,7 +443,8 @@ static bool still_there(struct journal *j, struct err *err)
     if (there && st.size_bytes >= j->good_bytes)
         return true;
     close_file(j);
-    return err_set(err, ERR_IO, "%.*s was %s", STR_ARG(buf_view(&j->file_path)), there ? "cut short" : "removed");
+    return err_set(err, ERR_IO, "%.*s was %s", STR_ARG(buf_view(&j->file_path)),
+                   there ? "cut short" : "removed");
 }
 
 static bool create_segment(struct journal *j, struct fs_file **f, struct err *err)
@@ -441,7 +454,8 @@ static bool create_segment(struct journal *j, struct fs_file **f, struct err *er
     if (j->fs->open(j->fs, buf_view(&j->file_path), flags, f, &first))
         return true;
     if (first.code == ERR_NOT_FOUND) /* somebody removed the folder */
-        return fs_mkdir_all(j->fs, buf_view(&j->dir), err) && j->fs->open(j->fs, buf_view(&j->file_path), flags, f, err);
+        return fs_mkdir_all(j->fs, buf_view(&j->dir), err) &&
+               j->fs->open(j->fs, buf_view(&j->file_path), flags, f, err);
     return err_copy(err, &first);
 }
 
@@ -488,9 +502,9 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
     if (j->doubtful)
         return err_set(err, ERR_IO, "an earlier sync of this segment failed");
     ASSERT(j->file_segment == batch->segment && !j->torn); /* J3 */
-    j->torn = j->unsynced = true; /* until all of it is there */
-    bool ok = fs->write(fs, j->file, j->good_bytes, batch->bytes.p, batch->bytes.n, err) && (!sync || sync_all(j, err)) &&
-              decide_written(batch, err);
+    j->torn = j->unsynced = true;                          /* until all of it is there */
+    bool ok = fs->write(fs, j->file, j->good_bytes, batch->bytes.p, batch->bytes.n, err) &&
+              (!sync || sync_all(j, err)) && decide_written(batch, err);
     if (!ok) {
         struct err ignored; /* cut now if it can be, else before the next write */
         j->unsynced = true; /* the cut, too, must last */
@@ -509,7 +523,8 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
     ASSERT(batch->j == j);
     ASSERT(!batch->written);
     ASSERT(batch->bytes.n >= HEAD_BYTES && batch->noted_bytes <= batch->bytes.n);
-    if (batch->segment < j->dropped && batch->noted_bytes == batch->bytes.n && decide_written(batch, err)) {
+    if (batch->segment < j->dropped && batch->noted_bytes == batch->bytes.n &&
+        decide_written(batch, err)) {
         batch->written = true; /* a durable snapshot has it */
         return true;
     }

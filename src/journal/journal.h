@@ -44,7 +44,7 @@
 struct journal;
 
 struct journal_options {
-    size_t buffer_bytes_max; /* unwritten bytes; 0: 256 MiB */
+    size_t buffer_bytes_max;    /* unwritten bytes; 0: 256 MiB */
     uint64_t segment_bytes_max; /* a new segment past this; 0: 64 MiB */
 };
 
@@ -59,33 +59,37 @@ typedef bool journal_replay(void *arg, uint8_t type, struct str payload, struct 
 
 /* Opens or creates the journal in `dir`, which must exist, and replays it. fs and dir's bytes: dir is copied. Before the
  * threads start. Errors: ERR_IO, and what replay returns. *stats is filled in any case. */
-MUST_CHECK bool journal_open(struct journal **j, struct fs *fs, struct str dir, const struct journal_options *options,
-                             journal_replay *replay, void *arg, struct journal_stats *stats, struct err *err);
+MUST_CHECK bool journal_open(struct journal **j, struct fs *fs, struct str dir,
+                             const struct journal_options *options, journal_replay *replay,
+                             void *arg, struct journal_stats *stats, struct err *err);
 /* Closes the file; what is buffered is not written. No batch may be under way. NULL is fine. */
 void journal_close(struct journal *j);
 
 /* Owner thread */
 
 /* Buffers a record; *ticket (may be NULL) rises with every record. ERR_LIMIT: buffer full or record too long. */
-MUST_CHECK bool journal_append(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket, struct err *err);
+MUST_CHECK bool journal_append(struct journal *j, uint8_t type, struct str payload,
+                               uint64_t *ticket, struct err *err);
 /* The same for a record that is refused if it cannot be written with the next batch. */
-MUST_CHECK bool journal_propose(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket, struct err *err);
+MUST_CHECK bool journal_propose(struct journal *j, uint8_t type, struct str payload,
+                                uint64_t *ticket, struct err *err);
 /* Forgets what was proposed and not taken yet. */
 void journal_withdraw(struct journal *j);
 /* New records go to a new segment from here on; returns its number. What is buffered before still goes to the old one. If
  * the current segment has no record yet it stays. */
 uint64_t journal_rotate(struct journal *j);
-size_t journal_buffered_bytes(const struct journal *j); /* not yet taken, or taken and not yet done */
+size_t journal_buffered_bytes(
+    const struct journal *j); /* not yet taken, or taken and not yet done */
 uint64_t journal_last_ticket(const struct journal *j);
 
 struct journal_batch {
     struct journal *j;
-    struct buf bytes;     /* frames: what was noted, then what was proposed */
+    struct buf bytes; /* frames: what was noted, then what was proposed */
     size_t noted_bytes;
-    atomic_int fate;      /* whoever is first, journal_write() or journal_recall(), decides */
-    uint64_t segment;     /* they go to */
-    uint64_t last;        /* ticket of the last record in it */
-    bool written;         /* by journal_write */
+    atomic_int fate;  /* whoever is first, journal_write() or journal_recall(), decides */
+    uint64_t segment; /* they go to */
+    uint64_t last;    /* ticket of the last record in it */
+    bool written;     /* by journal_write */
 };
 /* Everything that is buffered for one segment; false if there is nothing or a batch is under way. */
 bool journal_take(struct journal *j, struct journal_batch *batch);
@@ -100,7 +104,8 @@ void journal_done(struct journal *j, struct journal_batch *batch);
 
 /* Appends the batch to its segment, opening it if need be, and with `sync` waits until it is on the disk. On failure the
  * batch is unwritten and nothing of it will be replayed: the segment is cut back at once, or before the next write. */
-MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, struct err *err);
+MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bool sync,
+                              struct err *err);
 /* Syncs what earlier batches wrote without. As with fsync(2), what a failed sync lost is not known. */
 MUST_CHECK bool journal_sync(struct journal *j, struct err *err);
 /* Removes segments with numbers below `segment`, and writes no more to them: a batch for one of them counts as written. A

@@ -62,7 +62,8 @@ static bool fail_token(struct json_reader *r, size_t at, const char *context)
     if (r->failed)
         return false;
     struct buf one = { 0 }, quoted = { 0 };
-    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at] : ' '); /* Go's quoteChar takes the byte for a rune */
+    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at]
+                                     : ' '); /* Go's quoteChar takes the byte for a rune */
     go_quote_rune(&quoted, buf_view(&one));
     err_set(&r->err, ERR_INVALID, "invalid character %s %s", quoted.p, context);
     buf_deinit(&one);
@@ -163,13 +164,19 @@ static inline void skip_space(struct json_reader *r)
 static enum jr_type type_of(char c)
 {
     switch (c) {
-    case '{': return JR_OBJECT;
-    case '[': return JR_ARRAY;
-    case '"': return JR_STRING;
+    case '{':
+        return JR_OBJECT;
+    case '[':
+        return JR_ARRAY;
+    case '"':
+        return JR_STRING;
     case 't':
-    case 'f': return JR_BOOL;
-    case 'n': return JR_NULL;
-    default: return c == '-' || ascii_is_digit(c) ? JR_NUMBER : JR_NONE;
+    case 'f':
+        return JR_BOOL;
+    case 'n':
+        return JR_NULL;
+    default:
+        return c == '-' || ascii_is_digit(c) ? JR_NUMBER : JR_NONE;
     }
 }
 
@@ -189,7 +196,8 @@ enum jr_type jr_peek(struct json_reader *r)
 /* True if the next value has this type; says what is there instead if not. */
 static bool expect(struct json_reader *r, enum jr_type want)
 {
-    static const char *const names[] = { "nothing", "null", "a boolean", "a number", "a string", "an array", "an object" };
+    static const char *const names[] = { "nothing",  "null",     "a boolean", "a number",
+                                         "a string", "an array", "an object" };
     enum jr_type got = jr_peek(r);
     if (LIKELY(got == want))
         return true;
@@ -269,10 +277,12 @@ static inline size_t plain_run(const char *p, size_t at, size_t n)
         memcpy(&v, p + at, sizeof v);
         uint64_t marks = special_bytes(v);
         if (marks)
-            return at + (size_t)__builtin_ctzll(marks) / 8; /* the lowest mark is never a false one */
+            return at +
+                   (size_t)__builtin_ctzll(marks) / 8; /* the lowest mark is never a false one */
         at += 8;
     }
-    while (at < n && p[at] != '"' && p[at] != '\\' && (uint8_t)p[at] >= 0x20 && (uint8_t)p[at] < 0x80)
+    while (at < n && p[at] != '"' && p[at] != '\\' && (uint8_t)p[at] >= 0x20 &&
+           (uint8_t)p[at] < 0x80)
         at++;
     return at;
 }
@@ -349,12 +359,18 @@ static rune unescape_rune(struct str body, size_t *at)
 static char unescape_char(char c)
 {
     switch (c) {
-    case 'b': return '\b';
-    case 'f': return '\f';
-    case 'n': return '\n';
-    case 'r': return '\r';
-    case 't': return '\t';
-    default: return c; /* quote, backslash, slash */
+    case 'b':
+        return '\b';
+    case 'f':
+        return '\f';
+    case 'n':
+        return '\n';
+    case 'r':
+        return '\r';
+    case 't':
+        return '\t';
+    default:
+        return c; /* quote, backslash, slash */
     }
 }
 
@@ -435,7 +451,8 @@ static bool take_colon(struct json_reader *r)
 bool jr_member(struct json_reader *r, struct str *key)
 {
     ASSERT(r->failed || (r->frames[r->depth] & FRAME_OBJECT));
-    return next_entry(r, '}', "after object key:value pair") && at_key(r) && read_string(r, key) && take_colon(r);
+    return next_entry(r, '}', "after object key:value pair") && at_key(r) && read_string(r, key) &&
+           take_colon(r);
 }
 
 /* Literals and numbers */
@@ -446,7 +463,8 @@ static bool take_literal(struct json_reader *r, struct str word)
         if (r->at + i < r->text.n && r->text.p[r->at + i] == word.p[i])
             continue;
         char context[48];
-        snprintf(context, sizeof context, "in literal %.*s (expecting '%c')", STR_ARG(word), word.p[i]);
+        snprintf(context, sizeof context, "in literal %.*s (expecting '%c')", STR_ARG(word),
+                 word.p[i]);
         return fail_token(r, r->at + i, context);
     }
     r->at += word.n;
@@ -527,7 +545,8 @@ bool jr_f64(struct json_reader *r, double *v)
     struct str text;
     if (!jr_number(r, &text))
         return false;
-    return num_parse_f64(text, v, NULL) || jr_fail(r, "number %.*s is out of range", STR_ARG(str_sub(text, 0, 64)));
+    return num_parse_f64(text, v, NULL) ||
+           jr_fail(r, "number %.*s is out of range", STR_ARG(str_sub(text, 0, 64)));
 }
 
 bool jr_i64(struct json_reader *r, int64_t *v)
@@ -569,8 +588,8 @@ static bool skip_to_entry(struct json_reader *r)
         return jr_element(r);
     struct str ignored;
     bool plain;
-    return next_entry(r, '}', "after object key:value pair") && at_key(r) && scan_string(r, &ignored, &plain) &&
-           take_colon(r);
+    return next_entry(r, '}', "after object key:value pair") && at_key(r) &&
+           scan_string(r, &ignored, &plain) && take_colon(r);
 }
 
 bool jr_skip(struct json_reader *r)
@@ -606,7 +625,8 @@ static void check_end(struct json_reader *r, bool of_text)
 {
     if (r->failed)
         return;
-    if (r->depth > 0) { /* the caller gave up inside of a value and did not say why: no end of the text was reached */
+    if (r->depth >
+        0) { /* the caller gave up inside of a value and did not say why: no end of the text was reached */
         jr_fail(r, "unexpected value");
         return;
     }

@@ -31,20 +31,23 @@ struct json_reader {
     int depth;
     bool failed;
     bool syntax; /* the failure is one of JSON itself */
-    uint8_t frames[JSON_DEPTH_MAX + 1]; /* per depth: kind of container, and whether a comma is due */
+    uint8_t
+        frames[JSON_DEPTH_MAX + 1]; /* per depth: kind of container, and whether a comma is due */
     struct err err;
 };
 
 void json_reader_init(struct json_reader *r, struct str text, struct arena *arena);
-enum jr_type jr_peek(struct json_reader *r); /* type of the next value; JR_NONE on error or at the end */
-bool jr_object(struct json_reader *r);         /* enters { */
+enum jr_type jr_peek(
+    struct json_reader *r);            /* type of the next value; JR_NONE on error or at the end */
+bool jr_object(struct json_reader *r); /* enters { */
 bool jr_member(struct json_reader *r, struct str *key); /* next member's key; false at } or error */
-bool jr_array(struct json_reader *r);          /* enters [ */
-bool jr_element(struct json_reader *r);        /* true if there is a next element; false at ] or error */
+bool jr_array(struct json_reader *r);                   /* enters [ */
+bool jr_element(struct json_reader *r); /* true if there is a next element; false at ] or error */
 bool jr_str(struct json_reader *r, struct str *s); /* valid as long as the text and the arena */
 bool jr_bool(struct json_reader *r, bool *v);
 bool jr_null(struct json_reader *r);
-bool jr_take_null(struct json_reader *r); /* takes the next value if it is null; any other is no error */
+bool jr_take_null(
+    struct json_reader *r); /* takes the next value if it is null; any other is no error */
 bool jr_number(struct json_reader *r, struct str *text); /* its text */
 bool jr_f64(struct json_reader *r, double *v);
 bool jr_i64(struct json_reader *r, int64_t *v);

@@ -13,8 +13,13 @@
 enum { PLAIN = 0, ESCAPED = 1, HTML = 2, MULTIBYTE = 3 };
 
 static const uint8_t byte_class[256] = {
-    [0 ... 0x1F] = ESCAPED, ['"'] = ESCAPED,          ['\\'] = ESCAPED, ['<'] = HTML,
-    ['>'] = HTML,           ['&'] = HTML,             [0x80 ... 0xFF] = MULTIBYTE,
+    [0 ... 0x1F] = ESCAPED,
+    ['"'] = ESCAPED,
+    ['\\'] = ESCAPED,
+    ['<'] = HTML,
+    ['>'] = HTML,
+    ['&'] = HTML,
+    [0x80 ... 0xFF] = MULTIBYTE,
 };
 
 #define EVERY_BYTE(c) (UINT64_C(0x0101010101010101) * (uint64_t)(c))
@@ -136,7 +141,10 @@ void jw_f64(struct json_writer *w, double v)
 bool jw_f64_checked(struct json_writer *w, double v, struct err *err)
 {
     if (!isfinite(v))
-        return err_set(err, ERR_INVALID, "json: unsupported value: %s", isnan(v) ? "NaN" : v > 0 ? "+Inf" : "-Inf");
+        return err_set(err, ERR_INVALID, "json: unsupported value: %s",
+                       isnan(v) ? "NaN"
+                       : v > 0  ? "+Inf"
+                                : "-Inf");
     jw_f64(w, v);
     return true;
 }
@@ -170,7 +178,8 @@ static char *put(char *p, struct str s)
 void jw_kv(struct json_writer *w, struct str key, struct str value)
 {
     struct buf *out = w->out;
-    if (out->limit_bytes || plain_run(key, w->html) < key.n || plain_run(value, w->html) < value.n) {
+    if (out->limit_bytes || plain_run(key, w->html) < key.n ||
+        plain_run(value, w->html) < value.n) {
         jw_key(w, key);
         jw_str(w, value);
         return;
@@ -237,7 +246,8 @@ void jw_time(struct json_writer *w, struct str key, struct wire_time t)
 static void escape_hex(struct buf *out, rune r)
 {
     static const char hex[] = "0123456789abcdef";
-    const char text[] = { '\\', 'u', hex[r >> 12 & 15], hex[r >> 8 & 15], hex[r >> 4 & 15], hex[r & 15] };
+    const char text[] = { '\\',       'u', hex[r >> 12 & 15], hex[r >> 8 & 15], hex[r >> 4 & 15],
+                          hex[r & 15] };
     buf_append(out, text, sizeof text);
 }
 
@@ -246,13 +256,27 @@ static void escape_ascii(struct buf *out, char c)
     char letter = 0;
     switch (c) {
     case '"':
-    case '\\': letter = c; break;
-    case '\b': letter = 'b'; break;
-    case '\f': letter = 'f'; break;
-    case '\n': letter = 'n'; break;
-    case '\r': letter = 'r'; break;
-    case '\t': letter = 't'; break;
-    default: escape_hex(out, (uint8_t)c); return;
+    case '\\':
+        letter = c;
+        break;
+    case '\b':
+        letter = 'b';
+        break;
+    case '\f':
+        letter = 'f';
+        break;
+    case '\n':
+        letter = 'n';
+        break;
+    case '\r':
+        letter = 'r';
+        break;
+    case '\t':
+        letter = 't';
+        break;
+    default:
+        escape_hex(out, (uint8_t)c);
+        return;
     }
     const char text[] = { '\\', letter };
     buf_append(out, text, sizeof text);

@@ -41,7 +41,8 @@ void jw_kv_f64(struct json_writer *w, struct str key, double v);
 void jw_kv_bool(struct json_writer *w, struct str key, bool v);
 void jw_key_array(struct json_writer *w, struct str key); /* opens it */
 void jw_key_object(struct json_writer *w, struct str key);
-void jw_time(struct json_writer *w, struct str key, struct wire_time t); /* "key":"2026-12-24T16:20:00.123456789Z" */
+void jw_time(struct json_writer *w, struct str key,
+             struct wire_time t); /* "key":"2026-12-24T16:20:00.123456789Z" */
 void json_escape(struct buf *out, struct str s, bool html); /* without the quotes */
 
 #endif

@@ -47,7 +47,8 @@ static void XMLCALL on_start(void *arg, const char *name, const char **attribute
     } else {
         r->top = n;
     }
-    size_t end = (size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
+    size_t end =
+        (size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
     r->open[r->depth++] = (struct open){ .node = n, .next = &n->first, .inner = end };
 }
 
@@ -77,9 +78,11 @@ const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *e
     XML_SetUserData(r.parser, &r);
     XML_SetElementHandler(r.parser, on_start, on_end);
     XML_SetCharacterDataHandler(r.parser, on_text);
-    bool ok = text.n <= INT32_MAX && XML_Parse(r.parser, text.p, (int)text.n, XML_TRUE) == XML_STATUS_OK;
+    bool ok =
+        text.n <= INT32_MAX && XML_Parse(r.parser, text.p, (int)text.n, XML_TRUE) == XML_STATUS_OK;
     if (!ok)
-        err_set(err, ERR_INVALID, "XML: line %lu: %s", (unsigned long)XML_GetCurrentLineNumber(r.parser),
+        err_set(err, ERR_INVALID, "XML: line %lu: %s",
+                (unsigned long)XML_GetCurrentLineNumber(r.parser),
                 r.too_deep ? "too deep" : XML_ErrorString(XML_GetErrorCode(r.parser)));
     while (r.depth)
         buf_deinit(&r.open[--r.depth].text);

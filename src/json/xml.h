@@ -19,8 +19,9 @@ struct xml_node {
 };
 /* The element at the top; NULL with err. */
 const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *err);
-const struct xml_node *xml_child(const struct xml_node *n, const char *name); /* the first; NULL is fine for n, too */
-struct str xml_text(const struct xml_node *n, const char *name);              /* of the child; empty if absent */
+const struct xml_node *xml_child(const struct xml_node *n,
+                                 const char *name); /* the first; NULL is fine for n, too */
+struct str xml_text(const struct xml_node *n, const char *name); /* of the child; empty if absent */
 /* The same as JSON: an element without children is its text, any other an object of its children, in which those of one name
  * are an array. One reference. */
 json_t *xml_to_json(const struct xml_node *n);

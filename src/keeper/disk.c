@@ -12,8 +12,8 @@
 #include "alert/record.h"
 
 static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000, LOOK_MS = 250;
-static const int64_t GATHER_MS = 2;        /* that a batch waits for more */
-static const size_t GATHER_MIN = 4;        /* answered by the batch before */
+static const int64_t GATHER_MS = 2; /* that a batch waits for more */
+static const size_t GATHER_MIN = 4; /* answered by the batch before */
 static const size_t TRIAL_BYTES_MAX = 65536, TROUBLE_BYTES_MAX = 8 << 20;
 
 /* ---- Who waits ---- */
@@ -45,7 +45,8 @@ void keeper_wait(struct keeper *k, struct keeper_ask *ask)
     if (ask->what == KEEPER_PUT_ALERTS)
         ask->ticket = journal_last_ticket(k->journal);
     ASSERT(ask->ticket == journal_last_ticket(k->journal)); /* the list is by ticket */
-    ASSERT(!k->given_up && journal_buffered_bytes(k->journal) > 0); /* D1: a batch comes that answers it */
+    ASSERT(!k->given_up &&
+           journal_buffered_bytes(k->journal) > 0); /* D1: a batch comes that answers it */
     keeper_ask_add(&k->waiting, ask);
 }
 
@@ -74,7 +75,8 @@ static size_t answer_written(struct keeper *k, struct keeper_now now, uint64_t l
 }
 
 /* The same when they are not written: alerts are in memory, whoever waits for a later ticket too. */
-static void answer_refused(struct keeper *k, struct keeper_now now, uint64_t last, const struct err *why)
+static void answer_refused(struct keeper *k, struct keeper_now now, uint64_t last,
+                           const struct err *why)
 {
     for (size_t n = k->waiting.n; n > 0; n--) {
         struct keeper_ask *ask = keeper_ask_take(&k->waiting);
@@ -102,8 +104,10 @@ void keeper_note(struct keeper *k, enum journal_type type, struct str record)
     if (journal_append(k->journal, (uint8_t)type, record, NULL, &err) || k->lossy)
         return;
     k->lossy = true;
-    KEEPER_TELL(k, LOG_ERROR, "The journal takes no more records; what is not on disk would be lost with the process",
-                LOG_ERR(&err));
+    KEEPER_TELL(
+        k, LOG_ERROR,
+        "The journal takes no more records; what is not on disk would be lost with the process",
+        LOG_ERR(&err));
 }
 
 void keeper_post(struct keeper *k, struct keeper_now now, enum keeper_job_kind kind)
@@ -146,14 +150,17 @@ static void arm_sync(struct keeper *k, struct keeper_now now)
     if (k->unsynced || k->failing)
         at = soon;
     else if (alert_store_count(k->alerts))
-        at = mono_before(soon, mono_add(k->saved_at, SAVED_INTERVAL_MS)) ? mono_add(k->saved_at, SAVED_INTERVAL_MS) : soon;
+        at = mono_before(soon, mono_add(k->saved_at, SAVED_INTERVAL_MS))
+                 ? mono_add(k->saved_at, SAVED_INTERVAL_MS)
+                 : soon;
     k->sync_at = mono_min(k->sync_at, at);
 }
 
 void keeper_flush(struct keeper *k, struct keeper_now now)
 {
     arm_sync(k, now);
-    k->gathering = !k->job_out[KEEPER_WRITE] && journal_buffered_bytes(k->journal) && gathers(k, now);
+    k->gathering =
+        !k->job_out[KEEPER_WRITE] && journal_buffered_bytes(k->journal) && gathers(k, now);
     if (!k->gathering && (!k->failing || k->waiting.n)) /* else it waits for the next trial */
         write_batch(k, now);
 }
@@ -172,7 +179,8 @@ static void try_disk(struct keeper *k, struct keeper_now now, size_t bytes)
     struct err full;
     buf_reset(&k->scratch);
     buf_fill(&k->scratch, 0, bytes);
-    if (journal_propose(k->journal, JOURNAL_TRIAL, buf_view(&k->scratch), NULL, &full) || k->failing)
+    if (journal_propose(k->journal, JOURNAL_TRIAL, buf_view(&k->scratch), NULL, &full) ||
+        k->failing)
         write_batch(k, now);
 }
 
@@ -229,8 +237,10 @@ static void look_at_jobs(struct keeper *k, struct keeper_now now)
         k->hanging = true;
         buf_reset(&k->trouble);
         buf_c(&k->trouble, "the disk does not answer");
-        KEEPER_TELL(k, LOG_WARN, "The disk does not answer; silences wait for it, and are refused if it takes long",
-                    LOG_F64("seconds", seconds_since(now, since)));
+        KEEPER_TELL(
+            k, LOG_WARN,
+            "The disk does not answer; silences wait for it, and are refused if it takes long",
+            LOG_F64("seconds", seconds_since(now, since)));
     }
     k->look_at = mono_add(now.mono, LOOK_MS);
     if (!k->given_up && (waits_too_long(&k->waiting, now) || waits_too_long(&k->blocked, now)))
@@ -247,7 +257,8 @@ static void end_hanging(struct keeper *k, struct keeper_now now, mono_ms since, 
     if (!k->failing)
         buf_reset(&k->trouble);
     if (!recalled)
-        KEEPER_TELL(k, LOG_INFO, "The disk answers again", LOG_F64("seconds", seconds_since(now, since)));
+        KEEPER_TELL(k, LOG_INFO, "The disk answers again",
+                    LOG_F64("seconds", seconds_since(now, since)));
 }
 
 void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes)
@@ -258,10 +269,13 @@ void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes)
     k->trial_bytes = bytes < TRIAL_BYTES_MAX ? bytes : TRIAL_BYTES_MAX;
     buf_reset(&k->trouble);
     buf_printf(&k->trouble, "the disk does not take what is written: %s", why->text);
-    if (why->code == ERR_CANCELLED) /* it hung, which was told; whether it is well again is found out at once */
+    if (why->code ==
+        ERR_CANCELLED) /* it hung, which was told; whether it is well again is found out at once */
         k->sync_at = (mono_ms){ 0 };
     else if (!told)
-        KEEPER_TELL(k, LOG_ERROR, "Writing the journal failed; alerts are kept in memory, silences are refused", LOG_ERR(why));
+        KEEPER_TELL(k, LOG_ERROR,
+                    "Writing the journal failed; alerts are kept in memory, silences are refused",
+                    LOG_ERR(why));
 }
 
 static void disk_is_well(struct keeper *k, struct keeper_now now)
@@ -272,7 +286,8 @@ static void disk_is_well(struct keeper *k, struct keeper_now now)
     k->failing = k->lossy = false;
     if (!k->hanging)
         buf_reset(&k->trouble);
-    KEEPER_TELL(k, LOG_INFO, "The journal is written again", LOG_INT("waiting_bytes", journal_buffered_bytes(k->journal)));
+    KEEPER_TELL(k, LOG_INFO, "The journal is written again",
+                LOG_INT("waiting_bytes", journal_buffered_bytes(k->journal)));
     k->fold_again = true; /* D3: one that is under way may have begun before */
     keeper_maintain(k);
 }
@@ -305,7 +320,8 @@ void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job 
     ASSERT(k->job_out[job->kind]);
     k->job_out[job->kind] = false;
     counter_add(&k->stats.failures, !job->ok);
-    end_hanging(k, now, since, job->kind == KEEPER_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
+    end_hanging(k, now, since,
+                job->kind == KEEPER_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
     if (job->kind == KEEPER_WRITE) {
         batch_done(k, now, job);
     } else if (job->kind == KEEPER_SNAPSHOT) {
@@ -324,7 +340,8 @@ void keeper_disk_step(struct keeper *k, struct keeper_now now)
     if (mono_before(now.mono, k->sync_at))
         return;
     k->sync_at = MONO_NEVER;
-    if (alert_store_count(k->alerts) && !mono_before(now.mono, mono_add(k->saved_at, SAVED_INTERVAL_MS))) {
+    if (alert_store_count(k->alerts) &&
+        !mono_before(now.mono, mono_add(k->saved_at, SAVED_INTERVAL_MS))) {
         k->saved_at = now.mono;
         keeper_note(k, JOURNAL_ALERT, keeper_saved_record(k, now));
     }
@@ -364,7 +381,8 @@ bool keeper_job_step(struct keeper_job *job)
 {
     if (job->kind == KEEPER_SNAPSHOT)
         return snapshot_step(job);
-    job->ok = job->kind == KEEPER_WRITE ? journal_write(job->journal, &job->batch, job->sync, &job->err)
-                                        : journal_sync(job->journal, &job->err);
+    job->ok = job->kind == KEEPER_WRITE
+                  ? journal_write(job->journal, &job->batch, job->sync, &job->err)
+                  : journal_sync(job->journal, &job->err);
     return false;
 }

@@ -18,9 +18,11 @@ const struct metric_desc keeper_metrics[] = {
     METRIC(COUNTER, struct keeper_stats, failures, "tocsin_journal_failures_total",
            "Failed writes of the journal or of a snapshot."),
     METRIC(GAUGE, struct keeper_stats, clock_ahead_seconds, "tocsin_clock_ahead_seconds",
-           "How far recent timestamps from peers were ahead of the local clock. Skew below 5 seconds is reported as 0."),
+           "How far recent timestamps from peers were ahead of the local clock. Skew below 5 "
+           "seconds is reported as 0."),
     METRIC(GAUGE, struct keeper_stats, clock_off_seconds, "tocsin_clock_off_seconds",
-           "Correction added to the local clock for alerts and silences, to match the majority of replicas."),
+           "Correction added to the local clock for alerts and silences, to match the majority of "
+           "replicas."),
 };
 const size_t keeper_metrics_count = ARRAY_LEN(keeper_metrics);
 
@@ -52,7 +54,8 @@ void keeper_answer(struct keeper *k, struct keeper_ask *ask, bool ok)
     keeper_effect(k, KEEPER_ANSWER)->ask = ask;
 }
 
-void keeper_tell(struct keeper *k, enum log_level level, const char *text, const struct log_field *fields, size_t n)
+void keeper_tell(struct keeper *k, enum log_level level, const char *text,
+                 const struct log_field *fields, size_t n)
 {
     struct log_field *copy = arena_alloc_array(&k->out.arena, n, sizeof *copy);
     for (size_t i = 0; i < n; i++) {
@@ -124,7 +127,8 @@ static void tell_peers(struct keeper *k, struct buf *news)
 
 /* What a step did to alerts, to the journal: a whole record for news, 24 bytes for a re-send. News of senders go to the peers,
  * too. */
-static void note_alerts(struct keeper *k, struct wire_time now, const struct dispatch_alert *alerts, size_t n, bool from_sender)
+static void note_alerts(struct keeper *k, struct wire_time now, const struct dispatch_alert *alerts,
+                        size_t n, bool from_sender)
 {
     struct buf *times = &k->scratch_times, news = { 0 };
     buf_reset(times);
@@ -142,7 +146,8 @@ static void note_alerts(struct keeper *k, struct wire_time now, const struct dis
             struct keeper_effect *e = keeper_effect(k, KEEPER_ALERT);
             e->alert = alert_retain(s->value);
             e->fires = wire_time_cmp(s->ends_at, now) > 0;
-            e->ended = wire_time_to_ms(wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at : s->updated_at);
+            e->ended = wire_time_to_ms(
+                wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at : s->updated_at);
         }
         buf_reset(&k->scratch);
         alert_record_write(&k->scratch, s);
@@ -172,15 +177,19 @@ static void put_alerts(struct keeper *k, struct keeper_now now, struct keeper_as
 {
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
     for (size_t at = 0; at < ask->specs_count;) {
-        size_t n = ask->specs_count - at < ARRAY_LEN(slice) ? ask->specs_count - at : ARRAY_LEN(slice);
+        size_t n =
+            ask->specs_count - at < ARRAY_LEN(slice) ? ask->specs_count - at : ARRAY_LEN(slice);
         for (size_t i = 0; i < n; i++)
             slice[i] = (struct dispatch_alert){ .spec = &ask->specs[at + i] };
-        keeper_feed(k, now, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = slice, .alerts_count = n });
+        keeper_feed(k, now,
+                    &(struct dispatch_event){
+                        .kind = DISPATCH_ALERTS, .alerts = slice, .alerts_count = n });
         note_alerts(k, now.wall, slice, n, true);
         at += n;
     }
     if (k->failing || k->given_up || k->lossy)
-        keeper_answer(k, ask, true); /* kept in memory, until a snapshot has it; the log has said so */
+        keeper_answer(k, ask,
+                      true); /* kept in memory, until a snapshot has it; the log has said so */
     else if (journal_buffered_bytes(k->journal) == 0)
         keeper_answer(k, ask, true); /* nothing was noted, so no batch comes that would answer */
     else
@@ -188,12 +197,15 @@ static void put_alerts(struct keeper *k, struct keeper_now now, struct keeper_as
 }
 
 /* is_news: nobody else knows it. */
-static void merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts, size_t n, bool is_news)
+static void merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
+                         size_t n, bool is_news)
 {
     for (size_t at = 0; at < n; at += DISPATCH_ALERTS_MAX) {
         size_t count = n - at < DISPATCH_ALERTS_MAX ? n - at : DISPATCH_ALERTS_MAX;
-        keeper_feed(k, now, &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS, .alerts = alerts + at,
-                                                      .alerts_count = count });
+        keeper_feed(k, now,
+                    &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS,
+                                              .alerts = alerts + at,
+                                              .alerts_count = count });
         note_alerts(k, now.wall, alerts + at, count, is_news);
         for (size_t i = at; i < at + count; i++)
             if (alerts[i].spec)
@@ -201,13 +213,15 @@ static void merge_alerts(struct keeper *k, struct keeper_now now, struct dispatc
     }
 }
 
-void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts, size_t n)
+void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
+                         size_t n)
 {
     merge_alerts(k, now, alerts, n, false);
 }
 
 /* Peers that have no source of their own for an alert that ends hear it from here. */
-static void move_ends(struct keeper *k, struct keeper_now now, struct dispatch_alert *moved, size_t *n)
+static void move_ends(struct keeper *k, struct keeper_now now, struct dispatch_alert *moved,
+                      size_t *n)
 {
     merge_alerts(k, now, moved, *n, true);
     *n = 0;
@@ -215,14 +229,18 @@ static void move_ends(struct keeper *k, struct keeper_now now, struct dispatch_a
 
 static struct dispatch_alert ended_now(struct keeper_now now, const struct alert_slot *s)
 {
-    ASSERT(s->listed); /* or its times would not be taken */
+    ASSERT(s->listed);                                        /* or its times would not be taken */
     bool ahead = wire_time_cmp(s->updated_at, now.wall) >= 0; /* a peer's clock was */
-    return (struct dispatch_alert){ .times = { .fp = s->fp, .ends_at = now.wall,
-                                               .updated_at = ahead ? wire_time_add_ns(s->updated_at, 1) : now.wall } };
+    return (struct dispatch_alert){
+        .times = { .fp = s->fp,
+                   .ends_at = now.wall,
+                   .updated_at = ahead ? wire_time_add_ns(s->updated_at, 1) : now.wall }
+    };
 }
 
 /* Re-sends are no news: the exchange of alerts brings them. That comes too late for an alert that lives for seconds. */
-static bool outlasts(const struct alert_voice *voice, const struct alert_slot *s, struct keeper_now now)
+static bool outlasts(const struct alert_voice *voice, const struct alert_slot *s,
+                     struct keeper_now now)
 {
     if (!s || !s->listed || !voice->source || alert_slot_state(s, now.wall) != ALERT_FIRING)
         return false;
@@ -241,7 +259,10 @@ void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct al
         if (alert_store_hear(k->alerts, now.wall, &voice))
             moved[n++] = ended_now(now, s);
         else if (outlasts(&voice, s, now))
-            moved[n++] = (struct dispatch_alert){ .times = { .fp = s->fp, .ends_at = wire_time_from_ms(voice.ends_at - 1), .updated_at = s->updated_at } };
+            moved[n++] =
+                (struct dispatch_alert){ .times = { .fp = s->fp,
+                                                    .ends_at = wire_time_from_ms(voice.ends_at - 1),
+                                                    .updated_at = s->updated_at } };
         if (n == ARRAY_LEN(moved))
             move_ends(k, now, moved, &n);
     }
@@ -262,11 +283,13 @@ void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t sou
     move_ends(k, now, ended, &n);
 }
 
-void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source, enum alert_repeat which)
+void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source,
+                         enum alert_repeat which)
 {
     uint32_t cursor = 0;
     for (bool more = true; more;) {
-        more = alert_store_repeat_voice(k->alerts, now.wall, source, which, &cursor, DISPATCH_ALERTS_MAX);
+        more = alert_store_repeat_voice(k->alerts, now.wall, source, which, &cursor,
+                                        DISPATCH_ALERTS_MAX);
         note_alerts(k, now.wall, NULL, 0, true);
     }
 }
@@ -301,9 +324,12 @@ static void collect_alerts(struct keeper *k, struct keeper_now now)
     }
     if (k->gc_early) /* not while groups are yet to take theirs, and none that peers would give back */
         k->gc_under_way = dispatch_loaded(k->dispatch) &&
-            alert_store_gc(k->alerts, ALERT_GC_UNUSED, wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS), &k->gc_cursor, GC_SLOTS);
+                          alert_store_gc(k->alerts, ALERT_GC_UNUSED,
+                                         wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS),
+                                         &k->gc_cursor, GC_SLOTS);
     else
-        k->gc_under_way = alert_store_gc(k->alerts, ALERT_GC_ALL, now.wall, &k->gc_cursor, GC_SLOTS);
+        k->gc_under_way =
+            alert_store_gc(k->alerts, ALERT_GC_ALL, now.wall, &k->gc_cursor, GC_SLOTS);
     k->gc_cursor = k->gc_under_way ? k->gc_cursor : 0;
 }
 
@@ -402,7 +428,8 @@ bool keeper_is_done(const struct keeper *k)
 void keeper_end(struct keeper *k)
 {
     struct keeper_ask *ask;
-    while ((ask = keeper_ask_take(&k->waiting)) != NULL || (ask = keeper_ask_take(&k->blocked)) != NULL) {
+    while ((ask = keeper_ask_take(&k->waiting)) != NULL ||
+           (ask = keeper_ask_take(&k->blocked)) != NULL) {
         if (ask->what == KEEPER_PUT_ALERTS)
             keeper_answer(k, ask, true);
         else

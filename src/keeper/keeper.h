@@ -46,14 +46,16 @@ struct keeper_options {
     struct dispatch_options dispatch;
     struct rng rng; /* ids of silences */
     int64_t maintenance_ms, alerts_gc_ms;
-    size_t trouble_bytes_max; /* kept for a disk in trouble; a snapshot has what is beyond. 0: 8 MiB */
-    bool clustered; /* what changes is news for peers */
+    size_t
+        trouble_bytes_max; /* kept for a disk in trouble; a snapshot has what is beyond. 0: 8 MiB */
+    bool clustered;        /* what changes is news for peers */
 };
 
 /* ---- Asks ---- */
 
 enum keeper_what { KEEPER_PUT_ALERTS, KEEPER_SET_SILENCE, KEEPER_EXPIRE_SILENCE };
-struct keeper_ask { /* the caller's, with all that it points to, until it is answered by KEEPER_ANSWER */
+struct
+    keeper_ask { /* the caller's, with all that it points to, until it is answered by KEEPER_ANSWER */
     enum keeper_what what;
     void *user;
     const struct alert_spec *specs; /* KEEPER_PUT_ALERTS */
@@ -85,7 +87,8 @@ struct keeper_job {
     struct journal *journal;
     struct journal_batch batch; /* KEEPER_WRITE */
     bool sync;
-    struct keeper_file files[KEEPER_FILES]; /* KEEPER_SNAPSHOT: replaced one by one, then the journal is folded */
+    struct keeper_file
+        files[KEEPER_FILES]; /* KEEPER_SNAPSHOT: replaced one by one, then the journal is folded */
     size_t files_done;
     uint64_t drop_before; /* segments below this one are covered by the snapshot */
     double seconds;       /* that a snapshot took */
@@ -101,10 +104,10 @@ enum keeper_effect_kind {
     KEEPER_ANSWER,    /* ask: it is the caller's again */
     KEEPER_BROADCAST, /* key, bytes: news for the peers */
     KEEPER_RELAY,     /* the same, heard from one of them */
-    KEEPER_DISK,      /* job: to be performed after those before it, and given back by keeper_job_done() */
-    KEEPER_CHANGED,   /* change: a silence that is in force now, or over */
-    KEEPER_ALERT,     /* alert, fires: a new one, or one of which something else is said than before */
-    KEEPER_LOG,       /* level, text, fields: one line */
+    KEEPER_DISK, /* job: to be performed after those before it, and given back by keeper_job_done() */
+    KEEPER_CHANGED, /* change: a silence that is in force now, or over */
+    KEEPER_ALERT, /* alert, fires: a new one, or one of which something else is said than before */
+    KEEPER_LOG,   /* level, text, fields: one line */
 };
 struct keeper_effect {
     enum keeper_effect_kind kind;
@@ -140,12 +143,14 @@ extern const size_t keeper_metrics_count;
 
 struct keeper;
 struct keeper *keeper_new(const struct keeper_options *options, mono_ms now);
-void keeper_free(struct keeper *k); /* no job is out. Asks that still wait are forgotten: keeper_end() answers them */
+void keeper_free(
+    struct keeper
+        *k); /* no job is out. Asks that still wait are forgotten: keeper_end() answers them */
 /* Takes the folder and restores what is in it; makes it if need be. `owner` says to others who has it. Before the first event.
  * Errors: the folder is another process's, cannot be written, or holds a snapshot that cannot be read. A disk that is full is
  * none: the alert half works without. */
-MUST_CHECK bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str owner, struct keeper_now now,
-                            struct err *err);
+MUST_CHECK bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str owner,
+                            struct keeper_now now, struct err *err);
 /* The end is near: further asks are refused, and a last snapshot is made. keeper_is_done() says when. */
 void keeper_stop(struct keeper *k, struct keeper_now now);
 bool keeper_is_stopping(const struct keeper *k);
@@ -161,12 +166,14 @@ void keeper_ask(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
 /* Any event of the dispatcher's but alerts. NULL: a silence may have changed its state. DISPATCH_SHORT collects alerts, too. */
 void keeper_feed(struct keeper *k, struct keeper_now now, const struct dispatch_event *ev);
 /* Alerts that a peer told of. */
-void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts, size_t n);
+void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
+                         size_t n);
 /* Who says that alerts fire, by a peer; and a source that is dead (alert/store.h, voices). */
 void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct alert_record *record);
 void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t source);
 /* Now and then, for the source that only this node hears: alert_store_repeat_voice(). */
-void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source, enum alert_repeat which);
+void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source,
+                         enum alert_repeat which);
 /* What a peer says under a key; bytes are taken over. Records have passed their replica's check. */
 void keeper_hear(struct keeper *k, struct keeper_now now, struct str key, struct buf *bytes);
 /* All that peers were asked for by NOTIFY_HEAR `id` has been heard. */
@@ -184,12 +191,14 @@ void keeper_probe(struct keeper *k, struct keeper_now now);
 
 /* Why a silence would be refused now; empty: it would not. Valid until the next event. */
 struct str keeper_trouble(const struct keeper *k);
-void keeper_collect(struct keeper *k, struct keeper_now now); /* gauges that need a walk, or the time */
+void keeper_collect(struct keeper *k,
+                    struct keeper_now now); /* gauges that need a walk, or the time */
 struct keeper_stats *keeper_stats(struct keeper *k);
 struct alert_store *keeper_alerts(struct keeper *k);
 struct silence_store *keeper_silences(struct keeper *k);
 struct nflog *keeper_nflog(struct keeper *k);
 struct dispatch *keeper_dispatch(struct keeper *k);
-const struct replica *keeper_replica(const struct keeper *k, struct str key); /* any thread; NULL: none has this key */
+const struct replica *keeper_replica(const struct keeper *k,
+                                     struct str key); /* any thread; NULL: none has this key */
 
 #endif

@@ -9,7 +9,8 @@
 #include "wire/pb_time.h"
 
 static const size_t MERGE_BYTES_MAX = 64 * 1024; /* begun at once */
-static const int64_t AHEAD_FORGET_MS = 10 * 60 * 1000, AHEAD_HEED_MS = 10 * 60 * 1000, BEGIN_INTERVAL_MS = 1000;
+static const int64_t AHEAD_FORGET_MS = 10 * 60 * 1000, AHEAD_HEED_MS = 10 * 60 * 1000,
+                     BEGIN_INTERVAL_MS = 1000;
 
 struct merging {
     struct keeper *k;
@@ -27,8 +28,10 @@ void keeper_compare_clocks(struct keeper *k, struct keeper_now now, struct wire_
     if (ahead_ms < KEEPER_SKEW_MS)
         return;
     if (k->ahead_ms == 0)
-        KEEPER_TELL(k, LOG_WARN, "A peer's clock is ahead of this one, or this one is behind; run NTP on all replicas",
-                    LOG_F64("seconds", (double)ahead_ms / 1000));
+        KEEPER_TELL(
+            k, LOG_WARN,
+            "A peer's clock is ahead of this one, or this one is behind; run NTP on all replicas",
+            LOG_F64("seconds", (double)ahead_ms / 1000));
     k->ahead_seen = now.mono;
     if (ahead_ms <= k->ahead_ms)
         return;
@@ -53,7 +56,8 @@ static void forget_clocks(struct keeper *k, struct keeper_now now)
     if (k->ahead_ms == 0 || mono_before(now.mono, mono_add(k->ahead_seen, AHEAD_FORGET_MS)))
         return;
     k->ahead_ms = 0;
-    KEEPER_TELL(k, LOG_INFO, "The clocks of the replicas agree again", LOG_INT("minutes", AHEAD_FORGET_MS / 60000));
+    KEEPER_TELL(k, LOG_INFO, "The clocks of the replicas agree again",
+                LOG_INT("minutes", AHEAD_FORGET_MS / 60000));
 }
 
 /* MeshSilence {1 silence {5 updated_at}} and MeshEntry {1 entry {5 timestamp}}. */
@@ -61,8 +65,9 @@ static bool time_written(struct str record, struct wire_time *t)
 {
     struct pb_reader mesh = { 0 }, inner = { 0 };
     struct str time;
-    return pb_delimited(&record, &mesh.rest, &mesh.failed) && pb_next_bytes(&mesh, 1, &inner.rest) &&
-           pb_next_bytes(&inner, 5, &time) && pb_read_time(time, t);
+    return pb_delimited(&record, &mesh.rest, &mesh.failed) &&
+           pb_next_bytes(&mesh, 1, &inner.rest) && pb_next_bytes(&inner, 5, &time) &&
+           pb_read_time(time, t);
 }
 
 /* ---- Merging ---- */
@@ -78,9 +83,11 @@ static void record_changed(void *arg, struct str record)
 }
 
 /* One slice; returns the rest. Log entries that came wake who waits under their keys: a step is enough, it asks again. */
-static struct str merge_slice(struct keeper *k, struct keeper_now now, const struct replica *r, struct str bytes, bool *news)
+static struct str merge_slice(struct keeper *k, struct keeper_now now, const struct replica *r,
+                              struct str bytes, bool *news)
 {
-    struct merging m = { k, now, str_eq(r->key, STR("sil")) ? JOURNAL_SILENCE : JOURNAL_NFLOG, false };
+    struct merging m = { k, now, str_eq(r->key, STR("sil")) ? JOURNAL_SILENCE : JOURNAL_NFLOG,
+                         false };
     size_t took = r->merge(r->state, now.wall, bytes, SLICE_RECORDS, record_changed, &m);
     ASSERT(took > 0 && took <= bytes.n);
     *news = m.news;
@@ -151,7 +158,8 @@ void keeper_peers_free(struct keeper *k)
     }
 }
 
-static void hear_records(struct keeper *k, struct keeper_now now, const struct replica *r, struct buf *bytes)
+static void hear_records(struct keeper *k, struct keeper_now now, const struct replica *r,
+                         struct buf *bytes)
 {
     if (bytes->n > MERGE_BYTES_MAX) { /* P1 */
         heard_add(k, (struct heard){ .replica = r, .bytes = *bytes });
@@ -178,7 +186,9 @@ static void hear_claims(struct keeper *k, struct keeper_now now, struct str byte
     for (claim_reader_init(&reader, bytes); n < ARRAY_LEN(v) && claim_reader_next(&reader, &v[n]);)
         n++;
     if (n)
-        keeper_feed(k, now, &(struct dispatch_event){ .kind = DISPATCH_CLAIMS, .claims = v, .claims_count = n });
+        keeper_feed(
+            k, now,
+            &(struct dispatch_event){ .kind = DISPATCH_CLAIMS, .claims = v, .claims_count = n });
     if (reader.failed)
         KEEPER_TELL(k, LOG_DEBUG, "claims that cannot be read", LOG_INT("bytes", bytes.n));
 }

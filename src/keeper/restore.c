@@ -58,7 +58,8 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
 
 static void leave_out(struct keeper *k, const char *what, const struct err *why)
 {
-    KEEPER_TELL(k, LOG_WARN, "A record of the journal is left out", LOG_CSTR("of", what), LOG_ERR(why));
+    KEEPER_TELL(k, LOG_WARN, "A record of the journal is left out", LOG_CSTR("of", what),
+                LOG_ERR(why));
 }
 
 static void restore_alert(struct restoring *r, struct str record)
@@ -74,7 +75,8 @@ static void restore_alert(struct restoring *r, struct str record)
 
 static void bad_silence(void *arg, struct str id, const struct err *why)
 {
-    KEEPER_TELL((struct keeper *)arg, LOG_ERROR, "Failed to compile silence matchers, it will be ignored",
+    KEEPER_TELL((struct keeper *)arg, LOG_ERROR,
+                "Failed to compile silence matchers, it will be ignored",
                 LOG_STR("component", STR("silences")), LOG_STR("silence_id", id), LOG_ERR(why));
 }
 
@@ -118,8 +120,10 @@ static void restore_alerts_file(struct restoring *r, struct str file)
     struct str records, record;
     struct err err = { 0 };
     if (!alert_snapshot_open(file, &records, &err)) {
-        KEEPER_TELL(r->k, LOG_ERROR, "The alerts' snapshot is damaged and left out; senders will repeat what still fires",
-                    LOG_ERR(&err));
+        KEEPER_TELL(
+            r->k, LOG_ERROR,
+            "The alerts' snapshot is damaged and left out; senders will repeat what still fires",
+            LOG_ERR(&err));
         return;
     }
     while (alert_snapshot_next(&records, &record))
@@ -153,7 +157,8 @@ static size_t load_what_is_whole(struct keeper *k, struct str file, load_fn *loa
 }
 
 /* A damaged one costs what is damaged in it: the other replicas have the rest, and somebody must be told what fires. */
-static bool restore_file(struct keeper *k, enum keeper_file_kind which, const char *name, load_fn *load, uint32_t *sum, struct err *err)
+static bool restore_file(struct keeper *k, enum keeper_file_kind which, const char *name,
+                         load_fn *load, uint32_t *sum, struct err *err)
 {
     struct str path = k->jobs[KEEPER_SNAPSHOT].files[which].path;
     struct buf file = { 0 };
@@ -165,8 +170,11 @@ static bool restore_file(struct keeper *k, enum keeper_file_kind which, const ch
         struct err unkept = { 0 };
         if (!fs_replace_file(k->fs, copy, buf_view(&file), &unkept))
             copy = arena_printf(&k->arena, "nowhere: %.*s", STR_ARG(err_text(&unkept)));
-        KEEPER_TELL(k, LOG_ERROR, "A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas",
-                    LOG_CSTR("snapshot", name), LOG_INT("records", loaded), LOG_STR("kept", copy), LOG_ERR(&damage));
+        KEEPER_TELL(k, LOG_ERROR,
+                    "A snapshot is damaged; what is whole in it is in force, the rest comes from "
+                    "the other replicas",
+                    LOG_CSTR("snapshot", name), LOG_INT("records", loaded), LOG_STR("kept", copy),
+                    LOG_ERR(&damage));
     }
     *sum = crc32c(0, file.p, file.n);
     buf_deinit(&file);
@@ -178,7 +186,9 @@ static bool is_doubted(const struct restoring *r, const char *name, uint32_t wri
 {
     bool doubted = r->has_sums && read != 0 && read != written;
     if (doubted)
-        KEEPER_TELL(r->k, LOG_WARN, "A snapshot is not as tocsin wrote it; it is in force, but where the other replicas differ, they count",
+        KEEPER_TELL(r->k, LOG_WARN,
+                    "A snapshot is not as tocsin wrote it; it is in force, but where the other "
+                    "replicas differ, they count",
                     LOG_CSTR("snapshot", name));
     return doubted;
 }
@@ -188,9 +198,10 @@ static bool read_snapshots(struct restoring *r, struct err *err)
     struct keeper *k = r->k;
     struct buf file = { 0 };
     struct alert_sums read = { 0 };
-    bool ok = restore_file(k, KEEPER_FILE_NFLOG, "notification log", load_nflog, &read.nflog, err) &&
-              restore_file(k, KEEPER_FILE_SILENCES, "silences", load_silences, &read.silences, err) &&
-              read_optional(k->fs, k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].path, &file, err);
+    bool ok =
+        restore_file(k, KEEPER_FILE_NFLOG, "notification log", load_nflog, &read.nflog, err) &&
+        restore_file(k, KEEPER_FILE_SILENCES, "silences", load_silences, &read.silences, err) &&
+        read_optional(k->fs, k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].path, &file, err);
     if (ok && file.n)
         restore_alerts_file(r, buf_view(&file));
     if (ok && is_doubted(r, "notification log", r->sums.nflog, read.nflog))
@@ -209,8 +220,9 @@ static bool in_use(struct keeper *k, struct str dir, struct str path, struct err
     struct err unread;
     if (!fs_read_file(k->fs, path, OWNER_BYTES_MAX, &owner, &unread) || owner.n == 0)
         buf_c(&owner, "another process");
-    err_set(err, ERR_CONFLICT, "storage path \"%.*s\" is in use by %.*s; each process needs one of its own", STR_ARG(dir),
-            STR_ARG(str_trim_set(buf_view(&owner), STR("\n"))));
+    err_set(err, ERR_CONFLICT,
+            "storage path \"%.*s\" is in use by %.*s; each process needs one of its own",
+            STR_ARG(dir), STR_ARG(str_trim_set(buf_view(&owner), STR("\n"))));
     buf_deinit(&owner);
     return false;
 }
@@ -235,7 +247,8 @@ static bool take_folder(struct keeper *k, struct str dir, struct str owner, stru
     struct err why = { 0 };
     /* One that another user left, root who tried it once, can be locked all the same. */
     if (!fs_mkdir_all(fs, dir, &why) ||
-        (!fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE, &k->lock, &why) && !fs->open(fs, path, FS_READ, &k->lock, &(struct err){ 0 }))) {
+        (!fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE, &k->lock, &why) &&
+         !fs->open(fs, path, FS_READ, &k->lock, &(struct err){ 0 }))) {
         k->lock = NULL;
         *err = why;
         return err_wrap(err, "storage path \"%.*s\" cannot be written", STR_ARG(dir));
@@ -244,10 +257,14 @@ static bool take_folder(struct keeper *k, struct str dir, struct str owner, stru
     if (!fs->lock(fs, k->lock, &why)) {
         if (why.code == ERR_CONFLICT)
             return in_use(k, dir, path, err);
-        KEEPER_TELL(k, LOG_WARN, "The file system has no locks: nothing keeps a second process out of the storage path", LOG_ERR(&why));
+        KEEPER_TELL(
+            k, LOG_WARN,
+            "The file system has no locks: nothing keeps a second process out of the storage path",
+            LOG_ERR(&why));
     }
     struct err unnamed; /* a full disk: the lock holds without the name */
-    if (!fs->truncate(fs, k->lock, 0, &unnamed) || !fs->write(fs, k->lock, 0, owner.p, owner.n, &unnamed))
+    if (!fs->truncate(fs, k->lock, 0, &unnamed) ||
+        !fs->write(fs, k->lock, 0, owner.p, owner.n, &unnamed))
         ASSERT(unnamed.code != ERR_NONE);
     return true;
 }
@@ -277,19 +294,23 @@ static void tell_restored(struct keeper *k, const struct journal_stats *stats, s
         KEEPER_TELL(k, LOG_WARN, "The journal was torn or damaged; a part of it is lost",
                     LOG_INT("lost_bytes", stats->lost_bytes), LOG_INT("records", stats->records));
     if (alert_store_count(k->alerts))
-        KEEPER_TELL(k, LOG_INFO, "Restored alerts", LOG_INT("alerts", alert_store_count(k->alerts)), LOG_INT("held", held));
+        KEEPER_TELL(k, LOG_INFO, "Restored alerts", LOG_INT("alerts", alert_store_count(k->alerts)),
+                    LOG_INT("held", held));
 }
 
-bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str owner, struct keeper_now now, struct err *err)
+bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str owner,
+                 struct keeper_now now, struct err *err)
 {
-    static const char *const names[KEEPER_FILES] = { [KEEPER_FILE_SILENCES] = "silences", [KEEPER_FILE_NFLOG] = "nflog",
+    static const char *const names[KEEPER_FILES] = { [KEEPER_FILE_SILENCES] = "silences",
+                                                     [KEEPER_FILE_NFLOG] = "nflog",
                                                      [KEEPER_FILE_ALERTS] = "alerts" };
     struct restoring r = { .k = k, .alive = WIRE_TIME_ZERO, .now = now.wall };
     struct journal_stats stats = { 0 };
     ASSERT(!k->fs && !k->failing); /* once, before the first event */
     k->fs = fs;
     for (size_t i = 0; i < KEEPER_FILES; i++)
-        k->jobs[KEEPER_SNAPSHOT].files[i].path = arena_printf(&k->arena, "%.*s/%s", STR_ARG(dir), names[i]);
+        k->jobs[KEEPER_SNAPSHOT].files[i].path =
+            arena_printf(&k->arena, "%.*s/%s", STR_ARG(dir), names[i]);
     arena_init(&r.arena, ARENA_NO_LIMIT);
     bool ok = take_folder(k, dir, owner, err) && read_snapshots(&r, err) &&
               journal_open(&k->journal, fs, dir, NULL, replay, &r, &stats, err);

@@ -42,7 +42,8 @@ void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask
         return;
     }
     bool ok = ask->what == KEEPER_SET_SILENCE
-                  ? silence_store_set(k->silences, now.wall, ask->silence, &k->o.rng, ask->id_out, &ask->changes, ask->err)
+                  ? silence_store_set(k->silences, now.wall, ask->silence, &k->o.rng, ask->id_out,
+                                      &ask->changes, ask->err)
                   : silence_store_expire(k->silences, now.wall, id, &ask->changes, ask->err);
     if (!ok || ask->changes.n == 0) {
         keeper_answer(k, ask, ok);
@@ -85,5 +86,6 @@ void keeper_plan_blocked(struct keeper *k, struct keeper_now now)
     struct keeper_ask *ask;
     while ((ask = keeper_ask_take(&again)) != NULL)
         keeper_plan(k, now, ask);
-    ASSERT(k->blocked.n == 0 || k->waiting.n > 0); /* C1: who is blocked is so by one that will be answered */
+    ASSERT(k->blocked.n == 0 ||
+           k->waiting.n > 0); /* C1: who is blocked is so by one that will be answered */
 }

@@ -36,7 +36,7 @@ void keeper_maintain(struct keeper *k)
 static void begin_encoding(struct keeper *k)
 {
     struct keeper_job *job = &k->jobs[KEEPER_SNAPSHOT];
-    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
+    ASSERT(!k->job_out[KEEPER_SNAPSHOT]);                  /* S1 */
     ASSERT(job->files[KEEPER_FILE_SILENCES].bytes.n == 0); /* S2 */
     job->drop_before = journal_rotate(k->journal);
     job->files_done = 0;
@@ -84,7 +84,8 @@ static void end_alerts(struct keeper *k, struct keeper_file *files)
     }
     buf_deinit(&told);
     buf_reset(&k->scratch);
-    alert_record_write_sums(&k->scratch, (struct alert_sums){ sum_of(&files[KEEPER_FILE_SILENCES]), sum_of(&files[KEEPER_FILE_NFLOG]) });
+    alert_record_write_sums(&k->scratch, (struct alert_sums){ sum_of(&files[KEEPER_FILE_SILENCES]),
+                                                              sum_of(&files[KEEPER_FILE_NFLOG]) });
     alert_snapshot_add(out, buf_view(&k->scratch));
     alert_snapshot_end(out);
 }
@@ -100,13 +101,16 @@ static bool work_on_phase(struct keeper *k, struct keeper_now now, struct keeper
     case SNAP_SETTLE:
         return !is_settled(k);
     case SNAP_SILENCES:
-        return silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_SILENCES].bytes);
+        return silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES,
+                                      &files[KEEPER_FILE_SILENCES].bytes);
     case SNAP_NFLOG:
-        return k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_NFLOG].bytes);
+        return k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES,
+                                     &files[KEEPER_FILE_NFLOG].bytes);
     case SNAP_ALERTS:
         return encode_alerts(k, now);
     case SNAP_TIMERS:
-        return dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS, &files[KEEPER_FILE_ALERTS].bytes);
+        return dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS,
+                                        &files[KEEPER_FILE_ALERTS].bytes);
     case SNAP_IDLE:
     case SNAP_WRITING:
         break;
@@ -122,7 +126,8 @@ void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
         return;
     k->phase_seconds[k->phase] = stopwatch_seconds(k->phase_watch);
     if (k->phase == SNAP_GC_SILENCES) {
-        histogram_observe(&silence_store_stats(k->silences)->gc_duration, k->phase_seconds[k->phase]);
+        histogram_observe(&silence_store_stats(k->silences)->gc_duration,
+                          k->phase_seconds[k->phase]);
     } else if (k->phase == SNAP_GC_NFLOG) {
         histogram_observe(&nflog_stats(k->nflog)->gc_duration, k->phase_seconds[k->phase]);
         begin_encoding(k);
@@ -148,8 +153,10 @@ void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper
     } else {
         gauge_set(&sil->snapshot_size, (double)job->files[KEEPER_FILE_SILENCES].bytes.n);
         gauge_set(&nfl->snapshot_size, (double)job->files[KEEPER_FILE_NFLOG].bytes.n);
-        histogram_observe(&sil->snapshot_duration, k->phase_seconds[SNAP_SILENCES] + job->seconds / KEEPER_FILES);
-        histogram_observe(&nfl->snapshot_duration, k->phase_seconds[SNAP_NFLOG] + job->seconds / KEEPER_FILES);
+        histogram_observe(&sil->snapshot_duration,
+                          k->phase_seconds[SNAP_SILENCES] + job->seconds / KEEPER_FILES);
+        histogram_observe(&nfl->snapshot_duration,
+                          k->phase_seconds[SNAP_NFLOG] + job->seconds / KEEPER_FILES);
     }
     for (size_t i = 0; i < KEEPER_FILES; i++)
         buf_deinit(&job->files[i].bytes); /* idle memory counts; maintenance is rare */
@@ -160,6 +167,7 @@ void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper
 
 mono_ms keeper_snapshot_deadline(const struct keeper *k)
 {
-    bool busy = k->phase != SNAP_IDLE && k->phase != SNAP_WRITING && (k->phase != SNAP_SETTLE || is_settled(k));
+    bool busy = k->phase != SNAP_IDLE && k->phase != SNAP_WRITING &&
+                (k->phase != SNAP_SETTLE || is_settled(k));
     return !busy ? MONO_NEVER : (mono_ms){ 0 };
 }

@@ -98,7 +98,8 @@ static void keep_matchers(struct binding *b, struct matchers ms)
     bind_cleanup_add(b, release_matchers, kept);
 }
 
-static void notice_matchers(struct binding *b, const struct yaml_node *node, const struct matcher_notice *n)
+static void notice_matchers(struct binding *b, const struct yaml_node *node,
+                            const struct matcher_notice *n)
 {
     struct notice_field fields[] = {
         { "input", node->text },
@@ -107,28 +108,34 @@ static void notice_matchers(struct binding *b, const struct yaml_node *node, con
         { "suggestion", n->suggestion },
     };
     if (n->disagreement)
-        notice_add(b->notices, NOTICE_WARNING, node->line, fields, 2, "The classic and the UTF-8 matcher syntax read this input differently; using the classic meaning");
+        notice_add(b->notices, NOTICE_WARNING, node->line, fields, 2,
+                   "The classic and the UTF-8 matcher syntax read this input differently; using "
+                   "the classic meaning");
     else if (n->classic_used)
         notice_add(
             b->notices, NOTICE_WARNING, node->line, fields, ARRAY_LEN(fields),
             "Only the classic matcher syntax accepts this input, so it would be rejected with "
-            "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each backslash twice.");
+            "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each "
+            "backslash twice.");
 }
 
-static enum bind_result read_line(struct binding *b, const struct yaml_node *node, struct matchers *out)
+static enum bind_result read_line(struct binding *b, const struct yaml_node *node,
+                                  struct matchers *out)
 {
     const struct config_env *env = b->env;
     struct matcher_notice notice = { 0 };
     struct err err = { 0 };
     struct str text = bind_is_null(node) ? STR_EMPTY : node->text;
-    if (!matchers_parse(b->arena, env ? env->matcher_mode : MATCHER_FALLBACK, text, out, &notice, &err))
+    if (!matchers_parse(b->arena, env ? env->matcher_mode : MATCHER_FALLBACK, text, out, &notice,
+                        &err))
         return bind_fail(b, node, "%s", err.text);
     keep_matchers(b, *out);
     notice_matchers(b, node, &notice);
     return BIND_OK;
 }
 
-struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists, size_t lists_count)
+struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists,
+                               size_t lists_count)
 {
     size_t total = 0, n = 0;
     for (size_t i = 0; i < lists_count; i++)
@@ -188,8 +195,8 @@ const struct bind_scalar matchers_scalar = {
 
 /* ---- match and match_re ---- */
 
-static bool add_match(struct binding *b, struct match_map *m, enum match_op op, struct str name, struct str value,
-                      struct err *err)
+static bool add_match(struct binding *b, struct match_map *m, enum match_op op, struct str name,
+                      struct str value, struct err *err)
 {
     if (!label_name_is_classic(name))
         return err_set(err, ERR_INVALID, "invalid label name %s", bind_quote(name).text);
@@ -215,7 +222,8 @@ static enum bind_result match_read(struct binding *b, const struct yaml_node *no
 
 bool match_map_check(struct binding *b, struct match_map *m, struct err *err)
 {
-    m->matchers = (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
+    m->matchers =
+        (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
     for (size_t i = 0; i < m->texts.n; i++)
         if (!add_match(b, m, MATCH_EQ, m->texts.v[i].key, m->texts.v[i].value, err))
             return false;
@@ -247,7 +255,8 @@ static enum bind_result match_re_read(struct binding *b, const struct yaml_node 
         r = bind_read_str_map(b, node, "config.plain", &m->texts);
     if (r != BIND_OK)
         return r;
-    m->matchers = (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
+    m->matchers =
+        (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
     for (size_t i = 0; i < m->texts.n; i++) {
         struct err err = { 0 };
         struct str name = m->texts.v[i].key;
@@ -290,13 +299,15 @@ const struct bind_scalar match_re_scalar = {
 bool config_label_name_ok(const struct binding *b, struct str name)
 {
     const struct config_env *env = b->env;
-    return env && env->matcher_mode == MATCHER_CLASSIC ? label_name_is_classic(name) : label_name_is_utf8(name);
+    return env && env->matcher_mode == MATCHER_CLASSIC ? label_name_is_classic(name)
+                                                       : label_name_is_utf8(name);
 }
 
 bool config_label_set_check(const struct str_map *labels, struct err *err)
 {
     for (size_t i = 0; i < labels->n; i++)
         if (!label_name_is_utf8(labels->v[i].key))
-            return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(labels->v[i].key).text);
+            return err_set(err, ERR_INVALID, "%s is not a valid label name",
+                           bind_quote(labels->v[i].key).text);
     return true;
 }

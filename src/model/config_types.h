@@ -10,12 +10,13 @@
 /* binding.env of every configuration that holds matchers or time zones. Lives as long as the binding. */
 struct config_env {
     enum matcher_mode matcher_mode;
-    struct fs *fs;            /* time zones; NULL: names are not checked and mean UTC */
-    struct zone *local;       /* of "Local"; NULL: UTC */
+    struct fs *fs;      /* time zones; NULL: names are not checked and mean UTC */
+    struct zone *local; /* of "Local"; NULL: UTC */
 };
 
 bool config_label_name_ok(const struct binding *b, struct str name); /* by its matcher_mode */
-MUST_CHECK bool config_label_set_check(const struct str_map *labels, struct err *err); /* the names are UTF-8 and not empty */
+MUST_CHECK bool config_label_set_check(const struct str_map *labels,
+                                       struct err *err); /* the names are UTF-8 and not empty */
 
 /* int64_t ms: a Prometheus duration. */
 extern const struct bind_scalar duration_scalar;
@@ -39,6 +40,7 @@ extern const struct bind_scalar match_re_scalar;
 MUST_CHECK bool match_map_check(struct binding *b, struct match_map *m, struct err *err);
 
 /* All matchers of the three forms in one sorted list; regexes are borrowed. */
-struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists, size_t lists_count);
+struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists,
+                               size_t lists_count);
 
 #endif

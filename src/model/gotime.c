@@ -21,13 +21,13 @@ struct go_quoted go_time_quoted(struct str s)
 }
 
 static const struct str month_names[] = {
-    STR_INIT("January"), STR_INIT("February"), STR_INIT("March"), STR_INIT("April"), STR_INIT("May"),
-    STR_INIT("June"), STR_INIT("July"), STR_INIT("August"), STR_INIT("September"), STR_INIT("October"),
-    STR_INIT("November"), STR_INIT("December"),
+    STR_INIT("January"),   STR_INIT("February"), STR_INIT("March"),    STR_INIT("April"),
+    STR_INIT("May"),       STR_INIT("June"),     STR_INIT("July"),     STR_INIT("August"),
+    STR_INIT("September"), STR_INIT("October"),  STR_INIT("November"), STR_INIT("December"),
 };
 static const struct str weekday_names[] = {
-    STR_INIT("Sunday"), STR_INIT("Monday"), STR_INIT("Tuesday"), STR_INIT("Wednesday"), STR_INIT("Thursday"),
-    STR_INIT("Friday"), STR_INIT("Saturday"),
+    STR_INIT("Sunday"),   STR_INIT("Monday"), STR_INIT("Tuesday"),  STR_INIT("Wednesday"),
+    STR_INIT("Thursday"), STR_INIT("Friday"), STR_INIT("Saturday"),
 };
 
 struct str go_month_name(int month)
@@ -46,18 +46,29 @@ static const struct row {
     enum layout_element element;
     bool no_lower_after; /* not an element if a small letter follows */
 } rows[] = {
-    { STR_INIT("January"), LAYOUT_MONTH_NAME, false },  { STR_INIT("Jan"), LAYOUT_MONTH_NAME, true },
-    { STR_INIT("Monday"), LAYOUT_WEEKDAY_NAME, false }, { STR_INIT("Mon"), LAYOUT_WEEKDAY_NAME, true },
-    { STR_INIT("MST"), LAYOUT_ZONE_NAME, false },       { STR_INIT("01"), LAYOUT_MONTH, false },
-    { STR_INIT("02"), LAYOUT_DAY, false },              { STR_INIT("03"), LAYOUT_HOUR12, false },
-    { STR_INIT("04"), LAYOUT_MINUTE, false },           { STR_INIT("05"), LAYOUT_SECOND, false },
-    { STR_INIT("06"), LAYOUT_YEAR, false },             { STR_INIT("002"), LAYOUT_YEARDAY, false },
-    { STR_INIT("15"), LAYOUT_HOUR, false },             { STR_INIT("1"), LAYOUT_MONTH, false },
-    { STR_INIT("2006"), LAYOUT_YEAR, false },           { STR_INIT("2"), LAYOUT_DAY, false },
+    { STR_INIT("January"), LAYOUT_MONTH_NAME, false },
+    { STR_INIT("Jan"), LAYOUT_MONTH_NAME, true },
+    { STR_INIT("Monday"), LAYOUT_WEEKDAY_NAME, false },
+    { STR_INIT("Mon"), LAYOUT_WEEKDAY_NAME, true },
+    { STR_INIT("MST"), LAYOUT_ZONE_NAME, false },
+    { STR_INIT("01"), LAYOUT_MONTH, false },
+    { STR_INIT("02"), LAYOUT_DAY, false },
+    { STR_INIT("03"), LAYOUT_HOUR12, false },
+    { STR_INIT("04"), LAYOUT_MINUTE, false },
+    { STR_INIT("05"), LAYOUT_SECOND, false },
+    { STR_INIT("06"), LAYOUT_YEAR, false },
+    { STR_INIT("002"), LAYOUT_YEARDAY, false },
+    { STR_INIT("15"), LAYOUT_HOUR, false },
+    { STR_INIT("1"), LAYOUT_MONTH, false },
+    { STR_INIT("2006"), LAYOUT_YEAR, false },
+    { STR_INIT("2"), LAYOUT_DAY, false },
     { STR_INIT("_2006"), LAYOUT_END, false }, /* an underscore, then the year: see layout_at() */
-    { STR_INIT("_2"), LAYOUT_DAY, false },              { STR_INIT("__2"), LAYOUT_YEARDAY, false },
-    { STR_INIT("3"), LAYOUT_HOUR12, false },            { STR_INIT("4"), LAYOUT_MINUTE, false },
-    { STR_INIT("5"), LAYOUT_SECOND, false },            { STR_INIT("PM"), LAYOUT_PM, false },
+    { STR_INIT("_2"), LAYOUT_DAY, false },
+    { STR_INIT("__2"), LAYOUT_YEARDAY, false },
+    { STR_INIT("3"), LAYOUT_HOUR12, false },
+    { STR_INIT("4"), LAYOUT_MINUTE, false },
+    { STR_INIT("5"), LAYOUT_SECOND, false },
+    { STR_INIT("PM"), LAYOUT_PM, false },
     { STR_INIT("pm"), LAYOUT_PM, false },
 };
 
@@ -225,7 +236,8 @@ static void write_element(struct buf *b, const struct layout_chunk *chunk, const
         break;
     case LAYOUT_DAY:
     case LAYOUT_YEARDAY:
-        buf_printf(b, chunk->text.p[0] == '_' ? "%*d" : "%0*d", (int)width, chunk->element == LAYOUT_DAY ? c->day : c->yearday);
+        buf_printf(b, chunk->text.p[0] == '_' ? "%*d" : "%0*d", (int)width,
+                   chunk->element == LAYOUT_DAY ? c->day : c->yearday);
         break;
     case LAYOUT_HOUR:
         write_int(b, c->hour, width);

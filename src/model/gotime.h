@@ -20,9 +20,10 @@ struct go_time {
     struct str abbreviation;
 };
 
-#define GO_TIME_DEFAULT     STR("2006-01-02 15:04:05.999999999 -0700 MST") /* Time.String() without the monotonic part */
-#define GO_TIME_RFC3339     STR("2006-01-02T15:04:05Z07:00")
-#define GO_TIME_LAYOUT_MAX  1024 /* longer layouts and values are refused by go_time_parse */
+#define GO_TIME_DEFAULT                                                                            \
+    STR("2006-01-02 15:04:05.999999999 -0700 MST") /* Time.String() without the monotonic part */
+#define GO_TIME_RFC3339    STR("2006-01-02T15:04:05Z07:00")
+#define GO_TIME_LAYOUT_MAX 1024 /* longer layouts and values are refused by go_time_parse */
 
 struct zone_offset go_time_offset(const struct go_time *t);
 void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
@@ -31,9 +32,11 @@ void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
  *
  * Fails with ERR_LIMIT if the layout or the text is longer than GO_TIME_LAYOUT_MAX, and otherwise
  * with ERR_INVALID and a message that starts with `parsing time "<text>"`. */
-MUST_CHECK bool go_time_parse(struct str layout, struct str text, struct go_time *out, struct err *err);
+MUST_CHECK bool go_time_parse(struct str layout, struct str text, struct go_time *out,
+                              struct err *err);
 
-struct str go_month_name(int month);     /* 1..12; else "%!Month(n)" is the caller's business: the empty str */
+struct str go_month_name(
+    int month); /* 1..12; else "%!Month(n)" is the caller's business: the empty str */
 struct str go_weekday_name(int weekday); /* 0 Sunday .. 6 */
 
 #endif

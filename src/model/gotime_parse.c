@@ -23,7 +23,7 @@ struct parser {
 
     struct str abbreviation;
     int abbreviation_offset_s; /* the 3 hours of "GMT+3" */
-    const char *out_of_range; /* the name of the first number that was out of range */
+    const char *out_of_range;  /* the name of the first number that was out of range */
 };
 
 /* A number in the input. */

@@ -44,12 +44,14 @@ static struct float_side copy_side(struct arena *a, const struct float_side *s)
     };
 }
 
-void float_histogram_copy(struct arena *a, const struct float_histogram *h, struct float_histogram *out)
+void float_histogram_copy(struct arena *a, const struct float_histogram *h,
+                          struct float_histogram *out)
 {
     struct float_histogram copy = *h;
     copy.positive = copy_side(a, &h->positive);
     copy.negative = copy_side(a, &h->negative);
-    copy.custom_values = copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
+    copy.custom_values =
+        copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
     *out = copy;
 }
 
@@ -68,13 +70,15 @@ void int_histogram_copy(struct arena *a, const struct int_histogram *h, struct i
     struct int_histogram copy = *h;
     copy.positive = copy_int_side(a, &h->positive);
     copy.negative = copy_int_side(a, &h->negative);
-    copy.custom_values = copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
+    copy.custom_values =
+        copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
     *out = copy;
 }
 
 static struct float_side side_from_int(struct arena *a, const struct int_side *s)
 {
-    double *buckets = s->deltas_count > 0 ? arena_alloc_array(a, s->deltas_count, sizeof *buckets) : NULL;
+    double *buckets =
+        s->deltas_count > 0 ? arena_alloc_array(a, s->deltas_count, sizeof *buckets) : NULL;
     uint64_t count = 0; /* unsigned: damaged deltas wrap, as upstream's do */
     for (size_t i = 0; i < s->deltas_count; i++) {
         count += (uint64_t)s->deltas[i];
@@ -88,7 +92,8 @@ static struct float_side side_from_int(struct arena *a, const struct int_side *s
     };
 }
 
-void float_histogram_from_int(struct arena *a, const struct int_histogram *h, struct float_histogram *out)
+void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
+                              struct float_histogram *out)
 {
     *out = (struct float_histogram){
         .hint = h->hint,
@@ -99,14 +104,16 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h, st
         .sum = h->sum,
         .positive = side_from_int(a, &h->positive),
         .negative = side_from_int(a, &h->negative),
-        .custom_values = copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values),
+        .custom_values =
+            copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values),
         .custom_values_count = h->custom_values_count,
     };
 }
 
 /* Walks */
 
-struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count, size_t buckets_count)
+struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count,
+                              size_t buckets_count)
 {
     return (struct side_cursor){
         .spans = spans,
@@ -135,10 +142,13 @@ bool side_next(struct side_cursor *c)
 
 static double scale(double mantissa, int64_t exponent)
 {
-    return exponent > 4096 ? (double)INFINITY : exponent < -4096 ? 0 : ldexp(mantissa, (int)exponent);
+    return exponent > 4096    ? (double)INFINITY
+           : exponent < -4096 ? 0
+                              : ldexp(mantissa, (int)exponent);
 }
 
-double histogram_bound(int32_t schema, int32_t index, const double *custom_values, size_t custom_values_count)
+double histogram_bound(int32_t schema, int32_t index, const double *custom_values,
+                       size_t custom_values_count)
 {
     if (schema == HISTOGRAM_SCHEMA_CUSTOM) {
         if (index < 0)
@@ -158,12 +168,13 @@ double histogram_bound(int32_t schema, int32_t index, const double *custom_value
     return step == 0 && exponent == 1025 ? DBL_MAX : scale(mantissa, exponent);
 }
 
-static void fill_bucket(const struct float_histogram *h, const struct float_side *side, int32_t index, size_t bucket,
-                        struct histogram_bucket *b)
+static void fill_bucket(const struct float_histogram *h, const struct float_side *side,
+                        int32_t index, size_t bucket, struct histogram_bucket *b)
 {
     bool positive = side == &h->positive;
     double outer = histogram_bound(h->schema, index, h->custom_values, h->custom_values_count);
-    double inner = histogram_bound(h->schema, index_add(index, -1), h->custom_values, h->custom_values_count);
+    double inner =
+        histogram_bound(h->schema, index_add(index, -1), h->custom_values, h->custom_values_count);
     *b = (struct histogram_bucket){
         .lower = positive ? inner : -outer,
         .upper = positive ? outer : -inner,
@@ -176,7 +187,8 @@ static void fill_bucket(const struct float_histogram *h, const struct float_side
     b->upper_inclusive = custom || b->upper > 0;
 }
 
-void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h, bool descending)
+void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h,
+                          bool descending)
 {
     *w = (struct histogram_walk){ .h = h, .descending = descending };
 }
@@ -190,7 +202,8 @@ static int32_t side_end(const struct float_side *s)
 }
 
 /* in_span counts what is done of the span. */
-static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, int32_t *index, size_t *bucket)
+static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
+                          size_t *bucket)
 {
     if (!w->side_open) {
         w->side_open = true;
@@ -212,7 +225,8 @@ static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, 
 }
 
 /* in_span counts what is left of the span; index is one above the next bucket. */
-static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, int32_t *index, size_t *bucket)
+static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
+                         size_t *bucket)
 {
     if (!w->side_open) {
         w->side_open = true;
@@ -266,8 +280,11 @@ bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b)
                 return true;
         } else if (w->h->zero_count > 0 && !w->side_open) {
             w->side_open = true;
-            *b = (struct histogram_bucket){ .lower = -w->h->zero_threshold, .upper = w->h->zero_threshold,
-                                            .lower_inclusive = true, .upper_inclusive = true, .count = w->h->zero_count };
+            *b = (struct histogram_bucket){ .lower = -w->h->zero_threshold,
+                                            .upper = w->h->zero_threshold,
+                                            .lower_inclusive = true,
+                                            .upper_inclusive = true,
+                                            .count = w->h->zero_count };
             return true;
         }
     }
@@ -292,7 +309,8 @@ bool same_bounds(const struct float_histogram *a, const struct float_histogram *
 }
 
 /* The sides say which buckets there are; what is in them, doubles or deltas, is compared by its bits. */
-static bool same_side(const struct float_side *a, const void *in_a, const struct float_side *b, const void *in_b)
+static bool same_side(const struct float_side *a, const void *in_a, const struct float_side *b,
+                      const void *in_b)
 {
     struct side_cursor x = side_start(a->spans, a->spans_count, a->buckets_count);
     struct side_cursor y = side_start(b->spans, b->spans_count, b->buckets_count);
@@ -302,8 +320,8 @@ static bool same_side(const struct float_side *a, const void *in_a, const struct
             return false;
         if (!more)
             return true;
-        if (x.index != y.index ||
-            memcmp((const uint64_t *)in_a + x.bucket, (const uint64_t *)in_b + y.bucket, sizeof(uint64_t)) != 0)
+        if (x.index != y.index || memcmp((const uint64_t *)in_a + x.bucket,
+                                         (const uint64_t *)in_b + y.bucket, sizeof(uint64_t)) != 0)
             return false;
     }
 }
@@ -311,7 +329,8 @@ static bool same_side(const struct float_side *a, const void *in_a, const struct
 bool float_histogram_eq(const struct float_histogram *a, const struct float_histogram *b)
 {
     return a->schema == b->schema && same_bits(a->count, b->count) && same_bits(a->sum, b->sum) &&
-           a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) && same_bounds(a, b) &&
+           a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) &&
+           same_bounds(a, b) &&
            same_side(&a->positive, a->positive.buckets, &b->positive, b->positive.buckets) &&
            same_side(&a->negative, a->negative.buckets, &b->negative, b->negative.buckets);
 }
@@ -331,7 +350,8 @@ bool int_histogram_eq(const struct int_histogram *a, const struct int_histogram 
 {
     const struct float_histogram x = layout_of(a), y = layout_of(b);
     return a->schema == b->schema && a->count == b->count && same_bits(a->sum, b->sum) &&
-           a->zero_threshold == b->zero_threshold && a->zero_count == b->zero_count && same_bounds(&x, &y) &&
+           a->zero_threshold == b->zero_threshold && a->zero_count == b->zero_count &&
+           same_bounds(&x, &y) &&
            same_side(&x.positive, a->positive.deltas, &y.positive, b->positive.deltas) &&
            same_side(&x.negative, a->negative.deltas, &y.negative, b->negative.deltas);
 }

@@ -65,15 +65,18 @@ struct int_histogram {
 };
 
 /* Copies: nothing of *out points into h. */
-void float_histogram_copy(struct arena *a, const struct float_histogram *h, struct float_histogram *out);
+void float_histogram_copy(struct arena *a, const struct float_histogram *h,
+                          struct float_histogram *out);
 void int_histogram_copy(struct arena *a, const struct int_histogram *h, struct int_histogram *out);
-void float_histogram_from_int(struct arena *a, const struct int_histogram *h, struct float_histogram *out);
+void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
+                              struct float_histogram *out);
 
 /* Spans against buckets, no negative count, count against the sum of buckets, bounds. ERR_INVALID, upstream's texts. */
 MUST_CHECK bool float_histogram_check(const struct float_histogram *h, struct err *err);
 MUST_CHECK bool int_histogram_check(const struct int_histogram *h, struct err *err);
 
-bool float_histogram_is_stale(const struct float_histogram *h); /* the sum is the staleness marker */
+bool float_histogram_is_stale(
+    const struct float_histogram *h); /* the sum is the staleness marker */
 bool histogram_schema_is_exponential(int32_t schema);
 /* Equal by bits in all but the hint; empty spans and how buckets are cut into spans do not matter. */
 bool float_histogram_eq(const struct float_histogram *a, const struct float_histogram *b);
@@ -83,20 +86,26 @@ size_t float_histogram_size(const struct float_histogram *h);
 
 /* What add and sub have to say beside the result. */
 struct histogram_notes {
-    bool reset_collision;    /* a "reset" met a "not reset" */
-    bool bounds_reconciled;  /* custom bounds differed */
+    bool reset_collision;   /* a "reset" met a "not reset" */
+    bool bounds_reconciled; /* custom bounds differed */
 };
 /* h += other, h -= other; *h gets new arrays in the arena. false, with h unchanged: exponential with custom buckets. */
-MUST_CHECK bool float_histogram_add(struct arena *a, struct float_histogram *h, const struct float_histogram *other,
+MUST_CHECK bool float_histogram_add(struct arena *a, struct float_histogram *h,
+                                    const struct float_histogram *other,
                                     struct histogram_notes *notes);
-MUST_CHECK bool float_histogram_sub(struct arena *a, struct float_histogram *h, const struct float_histogram *other,
+MUST_CHECK bool float_histogram_sub(struct arena *a, struct float_histogram *h,
+                                    const struct float_histogram *other,
                                     struct histogram_notes *notes);
 /* As add with Kahan-Neumaier compensation of every number: *c holds what rounding lost and has h's layout; start it as
  * zero with float_histogram_kahan_init(). The true sum is h + c (float_histogram_add without notes). */
-void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h, struct float_histogram *c);
-MUST_CHECK bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h, struct float_histogram *c,
-                                          const struct float_histogram *other, struct histogram_notes *notes);
-void float_histogram_kahan_finish(struct float_histogram *h, const struct float_histogram *c); /* h += c, in place */
+void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h,
+                                struct float_histogram *c);
+MUST_CHECK bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h,
+                                          struct float_histogram *c,
+                                          const struct float_histogram *other,
+                                          struct histogram_notes *notes);
+void float_histogram_kahan_finish(struct float_histogram *h,
+                                  const struct float_histogram *c); /* h += c, in place */
 
 /* In place: counts change, arrays do not. A negative factor makes a gauge. Dividing by 0 removes the buckets. */
 void float_histogram_mul(struct float_histogram *h, double factor);
@@ -113,7 +122,8 @@ bool float_histogram_is_reset(struct arena *scratch, const struct float_histogra
                               const struct float_histogram *prev);
 
 /* Upper bound of bucket `index` of the positive side. */
-double histogram_bound(int32_t schema, int32_t index, const double *custom_values, size_t custom_values_count);
+double histogram_bound(int32_t schema, int32_t index, const double *custom_values,
+                       size_t custom_values_count);
 
 struct histogram_bucket {
     double lower, upper;
@@ -132,7 +142,8 @@ struct histogram_walk {
     size_t span, in_span, bucket;
     int32_t index;
 };
-void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h, bool descending);
+void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h,
+                          bool descending);
 bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b);
 
 /* {count:12, sum:18.4, [-0.001,0.001]:2, (0.5,1]:4}: Prometheus's String(). */

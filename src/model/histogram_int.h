@@ -17,10 +17,12 @@ struct side_cursor {
     size_t bucket; /* its place in the array */
     size_t next_bucket, buckets_count;
 };
-struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count, size_t buckets_count);
+struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count,
+                              size_t buckets_count);
 bool side_next(struct side_cursor *c);
 
-bool same_bounds(const struct float_histogram *a, const struct float_histogram *b); /* the custom ones */
+bool same_bounds(const struct float_histogram *a,
+                 const struct float_histogram *b); /* the custom ones */
 
 /* a + b without undefined overflow: indexes of damaged data wrap. */
 static inline int32_t index_add(int32_t a, int32_t b)

@@ -46,18 +46,21 @@ static void add_to(double *sum, double *lost, double x)
     *sum = t;
 }
 
-static struct sparse to_sparse(struct arena *a, const struct float_side *s, const struct float_side *lost)
+static struct sparse to_sparse(struct arena *a, const struct float_side *s,
+                               const struct float_side *lost)
 {
     struct sparse out = { arena_alloc_array(a, s->buckets_count + 1, sizeof *out.v), 0 };
     struct side_cursor c = side_start(s->spans, s->spans_count, s->buckets_count);
     ASSERT(lost == NULL || lost->buckets_count == s->buckets_count);
     while (side_next(&c))
-        out.v[out.n++] = (struct entry){ c.index, s->buckets[c.bucket], lost != NULL ? lost->buckets[c.bucket] : 0 };
+        out.v[out.n++] = (struct entry){ c.index, s->buckets[c.bucket],
+                                         lost != NULL ? lost->buckets[c.bucket] : 0 };
     return out;
 }
 
 /* Spans for runs of neighbouring indexes; the buckets of *lost get the same spans. */
-static void from_sparse(struct arena *a, const struct sparse *in, struct float_side *s, struct float_side *lost)
+static void from_sparse(struct arena *a, const struct sparse *in, struct float_side *s,
+                        struct float_side *lost)
 {
     *s = (struct float_side){ .buckets_count = in->n };
     if (lost != NULL)
@@ -75,7 +78,8 @@ static void from_sparse(struct arena *a, const struct sparse *in, struct float_s
     for (size_t i = 0; i < in->n; i++) {
         const struct entry *e = &in->v[i];
         if (i == 0 || e->index != end)
-            spans[s->spans_count++] = (struct histogram_span){ index_add(e->index, (int32_t)(0u - (uint32_t)end)), 0 };
+            spans[s->spans_count++] =
+                (struct histogram_span){ index_add(e->index, (int32_t)(0u - (uint32_t)end)), 0 };
         spans[s->spans_count - 1].length++;
         end = index_add(e->index, 1);
         s->buckets[i] = e->count;
@@ -90,8 +94,8 @@ static void from_sparse(struct arena *a, const struct sparse *in, struct float_s
     }
 }
 
-static void operand_from(struct arena *a, const struct float_histogram *h, const struct float_histogram *lost,
-                         struct operand *o)
+static void operand_from(struct arena *a, const struct float_histogram *h,
+                         const struct float_histogram *lost, struct operand *o)
 {
     *o = (struct operand){
         .schema = h->schema,
@@ -184,8 +188,8 @@ static void reduce_operand(struct operand *o, int32_t schema, bool compensated)
 }
 
 /* x := x + sign * y. Buckets of y inside the zero bucket have been counted there. */
-static void merge(struct arena *a, struct sparse *x, const struct sparse *y, double sign, bool compensated,
-                  int32_t schema, double zero_threshold)
+static void merge(struct arena *a, struct sparse *x, const struct sparse *y, double sign,
+                  bool compensated, int32_t schema, double zero_threshold)
 {
     struct sparse out = { arena_alloc_array(a, x->n + y->n + 1, sizeof *out.v), 0 };
     size_t i = 0, k = 0;
@@ -230,12 +234,14 @@ static struct bounds common_bounds(struct arena *a, const struct float_histogram
 }
 
 /* Each bucket goes to the first common bound at or above its own, or to the bucket that ends in +Inf. */
-static void map_to_bounds(struct sparse *s, const struct float_histogram *h, struct bounds common, bool compensated)
+static void map_to_bounds(struct sparse *s, const struct float_histogram *h, struct bounds common,
+                          bool compensated)
 {
     size_t n = 0, to = 0;
     for (size_t i = 0; i < s->n; i++) {
         struct entry e = s->v[i];
-        double bound = histogram_bound(HISTOGRAM_SCHEMA_CUSTOM, e.index, h->custom_values, h->custom_values_count);
+        double bound = histogram_bound(HISTOGRAM_SCHEMA_CUSTOM, e.index, h->custom_values,
+                                       h->custom_values_count);
         while (to < common.n && common.v[to] < bound)
             to++;
         e.index = (int32_t)to;
@@ -251,7 +257,8 @@ static void map_to_bounds(struct sparse *s, const struct float_histogram *h, str
 
 /* Addition */
 
-static enum counter_reset_hint join_hints(enum counter_reset_hint x, enum counter_reset_hint y, bool *collision)
+static enum counter_reset_hint join_hints(enum counter_reset_hint x, enum counter_reset_hint y,
+                                          bool *collision)
 {
     if (x == y)
         return x;
@@ -264,24 +271,27 @@ static enum counter_reset_hint join_hints(enum counter_reset_hint x, enum counte
 static bool same_spans(const struct float_side *x, const struct float_side *y)
 {
     return x->spans_count == y->spans_count && x->buckets_count == y->buckets_count &&
-           (x->spans_count == 0 || memcmp(x->spans, y->spans, x->spans_count * sizeof *x->spans) == 0);
+           (x->spans_count == 0 ||
+            memcmp(x->spans, y->spans, x->spans_count * sizeof *x->spans) == 0);
 }
 
-static void add_side(struct float_side *s, struct float_side *lost, const struct float_side *other, double sign)
+static void add_side(struct float_side *s, struct float_side *lost, const struct float_side *other,
+                     double sign)
 {
     for (size_t i = 0; i < s->buckets_count; i++)
         add_to(&s->buckets[i], lost != NULL ? &lost->buckets[i] : NULL, sign * other->buckets[i]);
 }
 
-static void add_totals(struct float_histogram *h, struct float_histogram *lost, const struct float_histogram *other,
-                       double sign)
+static void add_totals(struct float_histogram *h, struct float_histogram *lost,
+                       const struct float_histogram *other, double sign)
 {
     add_to(&h->count, lost != NULL ? &lost->count : NULL, sign * other->count);
     add_to(&h->sum, lost != NULL ? &lost->sum : NULL, sign * other->sum);
 }
 
-static void add_exponential(struct arena *a, struct float_histogram *h, struct float_histogram *lost,
-                            const struct float_histogram *other, double sign)
+static void add_exponential(struct arena *a, struct float_histogram *h,
+                            struct float_histogram *lost, const struct float_histogram *other,
+                            double sign)
 {
     struct operand x, y;
     operand_from(a, h, lost, &x);
@@ -314,7 +324,8 @@ static void add_exponential(struct arena *a, struct float_histogram *h, struct f
 }
 
 static void add_custom(struct arena *a, struct float_histogram *h, struct float_histogram *lost,
-                       const struct float_histogram *other, double sign, struct histogram_notes *notes)
+                       const struct float_histogram *other, double sign,
+                       struct histogram_notes *notes)
 {
     struct sparse x = to_sparse(a, &h->positive, lost != NULL ? &lost->positive : NULL);
     struct sparse y = to_sparse(a, &other->positive, NULL);
@@ -346,8 +357,8 @@ static bool combine(struct arena *a, struct float_histogram *h, struct float_his
     h->hint = join_hints(h->hint, other->hint, &notes->reset_collision);
     add_totals(h, lost, other, sign);
     bool same = h->schema == other->schema && h->zero_threshold == other->zero_threshold &&
-                same_spans(&h->positive, &other->positive) && same_spans(&h->negative, &other->negative) &&
-                (!custom || same_bounds(h, other));
+                same_spans(&h->positive, &other->positive) &&
+                same_spans(&h->negative, &other->negative) && (!custom || same_bounds(h, other));
     if (same) {
         add_to(&h->zero_count, lost != NULL ? &lost->zero_count : NULL, sign * other->zero_count);
         add_side(&h->positive, lost != NULL ? &lost->positive : NULL, &other->positive, sign);
@@ -360,14 +371,14 @@ static bool combine(struct arena *a, struct float_histogram *h, struct float_his
     return true;
 }
 
-bool float_histogram_add(struct arena *a, struct float_histogram *h, const struct float_histogram *other,
-                         struct histogram_notes *notes)
+bool float_histogram_add(struct arena *a, struct float_histogram *h,
+                         const struct float_histogram *other, struct histogram_notes *notes)
 {
     return combine(a, h, NULL, other, 1, notes);
 }
 
-bool float_histogram_sub(struct arena *a, struct float_histogram *h, const struct float_histogram *other,
-                         struct histogram_notes *notes)
+bool float_histogram_sub(struct arena *a, struct float_histogram *h,
+                         const struct float_histogram *other, struct histogram_notes *notes)
 {
     return combine(a, h, NULL, other, -1, notes);
 }
@@ -375,11 +386,13 @@ bool float_histogram_sub(struct arena *a, struct float_histogram *h, const struc
 static struct float_side zero_side(struct arena *a, const struct float_side *s)
 {
     struct float_side zero = *s;
-    zero.buckets = s->buckets_count > 0 ? arena_alloc_array(a, s->buckets_count, sizeof *zero.buckets) : NULL;
+    zero.buckets =
+        s->buckets_count > 0 ? arena_alloc_array(a, s->buckets_count, sizeof *zero.buckets) : NULL;
     return zero;
 }
 
-void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h, struct float_histogram *c)
+void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h,
+                                struct float_histogram *c)
 {
     *c = (struct float_histogram){
         .hint = h->hint,
@@ -392,8 +405,9 @@ void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h
     };
 }
 
-bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h, struct float_histogram *c,
-                               const struct float_histogram *other, struct histogram_notes *notes)
+bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h,
+                               struct float_histogram *c, const struct float_histogram *other,
+                               struct histogram_notes *notes)
 {
     return combine(a, h, c, other, 1, notes);
 }
@@ -538,7 +552,8 @@ void int_histogram_compact(struct arena *a, struct int_histogram *h)
 /* Counter resets */
 
 /* Any bucket of prev that is missing or larger than in cur? */
-static bool side_shrank(const struct sparse *cur, const struct sparse *prev, int32_t schema, double zero_threshold)
+static bool side_shrank(const struct sparse *cur, const struct sparse *prev, int32_t schema,
+                        double zero_threshold)
 {
     bool exponential = schema != HISTOGRAM_SCHEMA_CUSTOM;
     size_t i = 0;
@@ -558,7 +573,8 @@ static bool side_shrank(const struct sparse *cur, const struct sparse *prev, int
 static bool custom_shrank(struct arena *scratch, const struct float_histogram *cur,
                           const struct float_histogram *prev)
 {
-    struct sparse x = to_sparse(scratch, &cur->positive, NULL), y = to_sparse(scratch, &prev->positive, NULL);
+    struct sparse x = to_sparse(scratch, &cur->positive, NULL),
+                  y = to_sparse(scratch, &prev->positive, NULL);
     if (!same_bounds(cur, prev)) {
         struct bounds common = common_bounds(scratch, cur, prev);
         map_to_bounds(&x, cur, common, false);

@@ -69,7 +69,8 @@ static const struct bind_scalar years_scalar = {
 
 static const struct bind time_fields[] = {
     BIND_STR(struct interval_time_config, start_time, "start_time", "HH:MM, included."),
-    BIND_STR(struct interval_time_config, end_time, "end_time", "HH:MM, excluded; 24:00 is the end of the day."),
+    BIND_STR(struct interval_time_config, end_time, "end_time",
+             "HH:MM, excluded; 24:00 is the end of the day."),
 };
 
 static bool time_check(struct binding *b, void *object, struct err *err)
@@ -98,8 +99,8 @@ static bool time_emit(struct yaml_emitter *e, const void *object)
 }
 
 static const struct bind_type time_bind =
-    BIND_TYPE("timeinterval.yamlTimeRange", struct interval_time_config, time_fields, .title = "times",
-              .check = time_check, .emit_short = time_emit);
+    BIND_TYPE("timeinterval.yamlTimeRange", struct interval_time_config, time_fields,
+              .title = "times", .check = time_check, .emit_short = time_emit);
 
 /* ---- One interval ---- */
 
@@ -131,20 +132,21 @@ static const struct bind_scalar location_scalar = {
 static const struct bind interval_fields[] = {
     BIND_LIST(struct interval_config, times, "times", "Times of day.", &time_bind,
               .go_type = "[]timeinterval.TimeRange"),
-    BIND_SCALARS(struct interval_config, weekdays, "weekdays", "Names of days, or ranges such as monday:friday.",
-                 &weekdays_scalar, .flow = true, .go_type = "[]timeinterval.WeekdayRange"),
+    BIND_SCALARS(struct interval_config, weekdays, "weekdays",
+                 "Names of days, or ranges such as monday:friday.", &weekdays_scalar, .flow = true,
+                 .go_type = "[]timeinterval.WeekdayRange"),
     BIND_SCALARS(struct interval_config, days_of_month, "days_of_month",
                  "1 to 31, negative from the month's end, or ranges.", &days_scalar, .flow = true,
                  .go_type = "[]timeinterval.DayOfMonthRange"),
-    BIND_SCALARS(struct interval_config, months, "months", "Names or numbers of months, or ranges.", &months_scalar,
-                 .flow = true, .go_type = "[]timeinterval.MonthRange"),
-    BIND_SCALARS(struct interval_config, years, "years", "Years, or ranges.", &years_scalar, .flow = true,
-                 .go_type = "[]timeinterval.YearRange"),
-    BIND_SCALAR(struct interval_config, location, "location", "Time zone: an IANA name, Local or UTC (default).",
-                &location_scalar),
+    BIND_SCALARS(struct interval_config, months, "months", "Names or numbers of months, or ranges.",
+                 &months_scalar, .flow = true, .go_type = "[]timeinterval.MonthRange"),
+    BIND_SCALARS(struct interval_config, years, "years", "Years, or ranges.", &years_scalar,
+                 .flow = true, .go_type = "[]timeinterval.YearRange"),
+    BIND_SCALAR(struct interval_config, location, "location",
+                "Time zone: an IANA name, Local or UTC (default).", &location_scalar),
 };
-static const struct bind_type interval_bind =
-    BIND_TYPE("timeinterval.TimeInterval", struct interval_config, interval_fields, .title = "time_interval");
+static const struct bind_type interval_bind = BIND_TYPE(
+    "timeinterval.TimeInterval", struct interval_config, interval_fields, .title = "time_interval");
 
 /* ---- Named lists ---- */
 
@@ -162,7 +164,8 @@ static struct interval_ranges ranges(const struct interval_range *v, size_t n)
 
 static void compile(struct arena *a, const struct interval_config *c, struct time_interval *out)
 {
-    struct interval_range *times = c->times ? arena_alloc_array(a, c->times_count, sizeof *times) : NULL;
+    struct interval_range *times =
+        c->times ? arena_alloc_array(a, c->times_count, sizeof *times) : NULL;
     for (size_t i = 0; i < c->times_count; i++)
         times[i] = c->times[i].range;
     *out = (struct time_interval){
@@ -175,7 +178,8 @@ static void compile(struct arena *a, const struct interval_config *c, struct tim
     };
 }
 
-static bool named_check(struct binding *b, struct named_interval_config *c, const char *unnamed, struct err *err)
+static bool named_check(struct binding *b, struct named_interval_config *c, const char *unnamed,
+                        struct err *err)
 {
     if (c->name.n == 0)
         return err_set(err, ERR_INVALID, "%s", unnamed);
@@ -198,6 +202,6 @@ static bool mute_check(struct binding *b, void *object, struct err *err)
 const struct bind_type named_interval_bind =
     BIND_TYPE("config.plain", struct named_interval_config, named_fields, .title = "time_intervals",
               .check = interval_check, .line_offset = offsetof(struct named_interval_config, line));
-const struct bind_type mute_named_interval_bind =
-    BIND_TYPE("config.plain", struct named_interval_config, named_fields, .title = "mute_time_intervals",
-              .check = mute_check, .line_offset = offsetof(struct named_interval_config, line));
+const struct bind_type mute_named_interval_bind = BIND_TYPE(
+    "config.plain", struct named_interval_config, named_fields, .title = "mute_time_intervals",
+    .check = mute_check, .line_offset = offsetof(struct named_interval_config, line));

@@ -24,9 +24,11 @@ struct named_interval_config {
     uint32_t line;
     struct interval_config *intervals;
     size_t intervals_count;
-    struct time_interval *compiled; /* intervals_count; borrow ranges and zones from `intervals`: never deinit them */
+    struct time_interval *
+        compiled; /* intervals_count; borrow ranges and zones from `intervals`: never deinit them */
 };
-extern const struct bind_type named_interval_bind;      /* of time_intervals */
-extern const struct bind_type mute_named_interval_bind; /* of mute_time_intervals: other error texts */
+extern const struct bind_type named_interval_bind; /* of time_intervals */
+extern const struct bind_type
+    mute_named_interval_bind; /* of mute_time_intervals: other error texts */
 
 #endif

@@ -10,9 +10,9 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "crypto/hash.h"
+#include "wire/pb.h"
 #include "json/reader.h"
 #include "json/writer.h"
-#include "wire/pb.h"
 
 enum { INSERTION_SORT_MAX = 24 };
 
@@ -149,7 +149,8 @@ int labels_cmp(struct labels a, struct labels b)
         return a.n < b.n ? -1 : 1;
     for (size_t i = 0; i < a.n; i++) {
         int names = str_cmp(a.v[i].name, b.v[i].name);
-        if (names != 0) /* the smaller name is missing in the other set, and the lacking set comes first */
+        if (names !=
+            0) /* the smaller name is missing in the other set, and the lacking set comes first */
             return names < 0 ? 1 : -1;
         int values = str_cmp(a.v[i].value, b.v[i].value);
         if (values != 0)
@@ -270,7 +271,8 @@ static bool name_is_classic(struct str name, bool colons)
 {
     for (size_t i = 0; i < name.n; i++) {
         char c = name.p[i];
-        bool fits = ascii_is_alpha(c) || c == '_' || (colons && c == ':') || (i > 0 && ascii_is_digit(c));
+        bool fits =
+            ascii_is_alpha(c) || c == '_' || (colons && c == ':') || (i > 0 && ascii_is_digit(c));
         if (!fits)
             return false;
     }

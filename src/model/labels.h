@@ -33,8 +33,9 @@ void labels_free(struct labels ls);
 struct str labels_get(struct labels ls, struct str name); /* empty if absent */
 bool labels_has(struct labels ls, struct str name);
 bool labels_eq(struct labels a, struct labels b);
-int labels_cmp(struct labels a, struct labels b);            /* Alertmanager's order: fewer labels first ... */
-int labels_cmp_prometheus(struct labels a, struct labels b); /* pairwise name then value, shorter first */
+int labels_cmp(struct labels a, struct labels b); /* Alertmanager's order: fewer labels first ... */
+int labels_cmp_prometheus(struct labels a,
+                          struct labels b); /* pairwise name then value, shorter first */
 
 fingerprint labels_fingerprint(struct labels ls); /* FNV-1a 64 over name 0xFF value 0xFF */
 uint64_t labels_nflog_hash(struct labels ls);     /* XXH64 over the same bytes */
@@ -54,8 +55,8 @@ void labels_read_json(struct json_reader *r, struct arena *a, struct labels *out
 /* As a repeated field of messages { 1 name, 2 value }. */
 void labels_write_pb(struct buf *b, uint32_t field, struct labels ls);
 
-bool label_name_is_classic(struct str name);    /* [a-zA-Z_][a-zA-Z0-9_]* */
-bool label_name_is_utf8(struct str name);       /* non-empty valid UTF-8 */
-bool metric_name_is_classic(struct str name);   /* [a-zA-Z_:][a-zA-Z0-9_:]* */
+bool label_name_is_classic(struct str name);  /* [a-zA-Z_][a-zA-Z0-9_]* */
+bool label_name_is_utf8(struct str name);     /* non-empty valid UTF-8 */
+bool metric_name_is_classic(struct str name); /* [a-zA-Z_:][a-zA-Z0-9_:]* */
 
 #endif

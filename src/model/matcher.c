@@ -34,7 +34,8 @@ size_t match_op_parse_prefix(struct str text, enum match_op *op)
     return 0;
 }
 
-bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value, struct err *err)
+bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value,
+                  struct err *err)
 {
     *m = (struct matcher){ .op = op, .name = name, .value = value };
     if (op == MATCH_EQ || op == MATCH_NE)
@@ -49,8 +50,8 @@ void matcher_deinit(struct matcher *m)
     *m = (struct matcher){ 0 };
 }
 
-bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name, struct str value,
-                      struct err *err)
+bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name,
+                      struct str value, struct err *err)
 {
     struct matcher m;
     if (!matcher_init(&m, op, name, value, err))
@@ -77,7 +78,8 @@ static struct str suggest(struct arena *a, const struct matchers *ms)
 }
 
 /* On failure *out is empty and nothing is held. */
-static bool parse_with(matcher_parser *parser, struct arena *a, struct str text, bool one, struct matchers *out, struct err *err)
+static bool parse_with(matcher_parser *parser, struct arena *a, struct str text, bool one,
+                       struct matchers *out, struct err *err)
 {
     struct matcher_list list = { .arena = a };
     bool ok = parser(&list, text, one, err);
@@ -87,8 +89,8 @@ static bool parse_with(matcher_parser *parser, struct arena *a, struct str text,
     return ok;
 }
 
-static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool one, struct matchers *out,
-                  struct matcher_notice *notice, struct err *err)
+static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool one,
+                  struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
     if (notice != NULL)
         *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
@@ -96,7 +98,8 @@ static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool
     if (one && mode != MATCHER_CLASSIC && (str_starts(text, STR("{")) || str_ends(text, STR("}"))))
         return err_set(err, ERR_INVALID, "unexpected open or close brace: %.*s", STR_ARG(text));
     if (mode != MATCHER_FALLBACK)
-        return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8, a, text, one, out, err);
+        return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8, a,
+                          text, one, out, err);
 
     /* Both parsers run; one of the two results is kept and the other given back. */
     struct matchers utf8, classic;
@@ -154,7 +157,8 @@ struct matchers matchers_dup(const struct matchers *ms)
     char *texts = (char *)(v + ms->n);
     for (size_t i = 0; i < ms->n; i++) {
         const struct matcher *from = &ms->v[i];
-        v[i] = (struct matcher){ .op = from->op, .re = from->re != NULL ? regex_retain(from->re) : NULL };
+        v[i] = (struct matcher){ .op = from->op,
+                                 .re = from->re != NULL ? regex_retain(from->re) : NULL };
         v[i].name = put_text(&texts, from->name);
         v[i].value = put_text(&texts, from->value);
     }

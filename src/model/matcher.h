@@ -40,26 +40,29 @@ struct matcher_notice {
 };
 
 /* Compiles the regex if the operator needs one. Texts are borrowed. */
-MUST_CHECK bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value, struct err *err);
+MUST_CHECK bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value,
+                             struct err *err);
 void matcher_deinit(struct matcher *m);
 /* A list "{a=b,c!=d}" (configuration), in input order; notice may be NULL. */
-MUST_CHECK bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matchers *out,
-                               struct matcher_notice *notice, struct err *err);
+MUST_CHECK bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text,
+                               struct matchers *out, struct matcher_notice *notice,
+                               struct err *err);
 /* Exactly one matcher (API filters, amtool arguments); refuses braces except in classic mode. */
-MUST_CHECK bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matcher *out,
-                              struct matcher_notice *notice, struct err *err);
+MUST_CHECK bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text,
+                              struct matcher *out, struct matcher_notice *notice, struct err *err);
 struct matchers matchers_dup(const struct matchers *ms); /* one heap block, regexes retained */
 void matchers_free(struct matchers *ms);                 /* what matchers_dup made */
-void matchers_deinit(struct matchers *ms);               /* releases regexes of a list in an arena */
-void matchers_sort(struct matchers *ms);                 /* name, value, operator */
+void matchers_deinit(struct matchers *ms); /* releases regexes of a list in an arena */
+void matchers_sort(struct matchers *ms);   /* name, value, operator */
 
 bool matcher_matches_value(const struct matcher *m, struct str value);
-bool matcher_matches(const struct matcher *m, struct labels ls); /* a missing label is the empty string */
+bool matcher_matches(const struct matcher *m,
+                     struct labels ls); /* a missing label is the empty string */
 bool matchers_match(const struct matchers *ms, struct labels ls);
 bool matcher_eq(const struct matcher *a, const struct matcher *b);
 bool matchers_eq(const struct matchers *a, const struct matchers *b); /* in order */
 
-void matcher_write(struct buf *b, const struct matcher *m);   /* nameop"value" */
-void matchers_write(struct buf *b, const struct matchers *ms);/* {m1,m2} */
+void matcher_write(struct buf *b, const struct matcher *m);    /* nameop"value" */
+void matchers_write(struct buf *b, const struct matchers *ms); /* {m1,m2} */
 
 #endif

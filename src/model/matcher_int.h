@@ -11,8 +11,8 @@ struct matcher_list {
     size_t capacity, effort;
 };
 /* Makes a matcher at the end. After an error the list is only to be released. Texts are in the arena already. */
-MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name, struct str value,
-                                 struct err *err);
+MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name,
+                                 struct str value, struct err *err);
 
 /* A list, or with `one` exactly one matcher, into an empty list, which after an error is only to be released. */
 typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one, struct err *err);

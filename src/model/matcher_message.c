@@ -3,7 +3,8 @@
 #include "regex/regex.h"
 #include "wire/pb.h"
 
-_Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3, "operators have the numbers of the message");
+_Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3,
+               "operators have the numbers of the message");
 
 bool matcher_message_read(struct str message, struct matcher *m, struct err *err)
 {
@@ -12,10 +13,13 @@ bool matcher_message_read(struct str message, struct matcher *m, struct err *err
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
     if (f[1].value > MATCH_NRE)
         return err_set(err, ERR_INVALID, "invalid matcher type");
-    *m = (struct matcher){ .op = (enum match_op)f[1].value, .name = f[2].bytes, .value = f[3].bytes };
+    *m = (struct matcher){ .op = (enum match_op)f[1].value,
+                           .name = f[2].bytes,
+                           .value = f[3].bytes };
     if (m->op == MATCH_EQ || m->op == MATCH_NE)
         return true;
-    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, err); /* as PromQL has it, where they come from */
+    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL,
+                          err); /* as PromQL has it, where they come from */
     return m->re != NULL;
 }
 

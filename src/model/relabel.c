@@ -82,8 +82,8 @@ static bool template_is_valid(const struct relabel_rule *r, struct str template)
 
 static bool needs_target(enum relabel_action a)
 {
-    return a == RELABEL_REPLACE || a == RELABEL_HASHMOD || a == RELABEL_LOWERCASE || a == RELABEL_UPPERCASE ||
-           a == RELABEL_KEEPEQUAL || a == RELABEL_DROPEQUAL;
+    return a == RELABEL_REPLACE || a == RELABEL_HASHMOD || a == RELABEL_LOWERCASE ||
+           a == RELABEL_UPPERCASE || a == RELABEL_KEEPEQUAL || a == RELABEL_DROPEQUAL;
 }
 
 static bool check_names(const struct relabel_rule *r, struct err *err)
@@ -92,14 +92,17 @@ static bool check_names(const struct relabel_rule *r, struct err *err)
     if (needs_target(r->action)) {
         bool template = r->action == RELABEL_REPLACE && has_variable(r->target_label);
         if (!(template ? template_is_valid(r, r->target_label) : name_is_valid(r, r->target_label)))
-            return err_set(err, ERR_INVALID, "%s is invalid 'target_label' for %s action", go_quoted(r->target_label).text,
-                           action.p);
+            return err_set(err, ERR_INVALID, "%s is invalid 'target_label' for %s action",
+                           go_quoted(r->target_label).text, action.p);
     }
-    bool no_replacement = needs_target(r->action) && r->action != RELABEL_REPLACE && r->action != RELABEL_HASHMOD;
+    bool no_replacement =
+        needs_target(r->action) && r->action != RELABEL_REPLACE && r->action != RELABEL_HASHMOD;
     if (no_replacement && !str_eq(r->replacement, STR("$1")))
-        return err_set(err, ERR_INVALID, "'replacement' can not be set for %.*s action", STR_ARG(action));
+        return err_set(err, ERR_INVALID, "'replacement' can not be set for %.*s action",
+                       STR_ARG(action));
     if (r->action == RELABEL_LABELMAP && !template_is_valid(r, r->replacement))
-        return err_set(err, ERR_INVALID, "%s is invalid 'replacement' for %s action", go_quoted(r->replacement).text, action.p);
+        return err_set(err, ERR_INVALID, "%s is invalid 'replacement' for %s action",
+                       go_quoted(r->replacement).text, action.p);
     return true;
 }
 
@@ -107,20 +110,26 @@ static bool check(const struct relabel_rule *r, struct err *err)
 {
     struct str action = action_texts[r->action];
     if (r->action == RELABEL_HASHMOD && r->modulus == 0)
-        return err_set(err, ERR_INVALID, "relabel configuration for hashmod requires non-zero modulus");
+        return err_set(err, ERR_INVALID,
+                       "relabel configuration for hashmod requires non-zero modulus");
     if (needs_target(r->action) && r->target_label.n == 0)
-        return err_set(err, ERR_INVALID, "relabel configuration for %.*s action requires 'target_label' value",
+        return err_set(err, ERR_INVALID,
+                       "relabel configuration for %.*s action requires 'target_label' value",
                        STR_ARG(action));
     if (!check_names(r, err))
         return false;
-    bool plain = r->modulus == 0 && str_eq(r->separator, STR(";")) && str_eq(r->replacement, STR("$1"));
-    if ((r->action == RELABEL_KEEPEQUAL || r->action == RELABEL_DROPEQUAL) && (!plain || r->has_regex))
-        return err_set(err, ERR_INVALID,
-                       "%.*s action requires only 'source_labels' and `target_label`, and no other fields",
-                       STR_ARG(action));
+    bool plain =
+        r->modulus == 0 && str_eq(r->separator, STR(";")) && str_eq(r->replacement, STR("$1"));
+    if ((r->action == RELABEL_KEEPEQUAL || r->action == RELABEL_DROPEQUAL) &&
+        (!plain || r->has_regex))
+        return err_set(
+            err, ERR_INVALID,
+            "%.*s action requires only 'source_labels' and `target_label`, and no other fields",
+            STR_ARG(action));
     bool alone = plain && r->source_labels == NULL && r->target_label.n == 0;
     if ((r->action == RELABEL_LABELDROP || r->action == RELABEL_LABELKEEP) && !alone)
-        return err_set(err, ERR_INVALID, "%.*s action requires only 'regex', and no other fields", STR_ARG(action));
+        return err_set(err, ERR_INVALID, "%.*s action requires only 'regex', and no other fields",
+                       STR_ARG(action));
     return true;
 }
 
@@ -129,7 +138,8 @@ bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names, st
     r->names = names;
     if (!r->has_separator)
         r->separator = STR(";");
-    if (!r->has_regex && !r->re) /* a rule of a file has it, and its dump knows the default by the address */
+    if (!r->has_regex &&
+        !r->re) /* a rule of a file has it, and its dump knows the default by the address */
         r->regex_text = STR("(.*)");
     if (!r->has_replacement)
         r->replacement = STR("$1");
@@ -140,7 +150,9 @@ bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names, st
     if (!relabel_action_parse(r->action_text, &r->action, err))
         return false;
     /* The regex's own error comes first, as upstream reads the field before it looks at the rule. */
-    struct regex *re = r->re ? r->re : regex_compile(r->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
+    struct regex *re =
+        r->re ? r->re
+              : regex_compile(r->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
     if (re == NULL)
         return false;
     if (!check(r, err)) {
@@ -166,8 +178,8 @@ void relabel_rule_deinit(struct relabel_rule *r)
 
 struct builder {
     struct arena *arena;
-    struct labels now;      /* what rules see */
-    struct label *own;      /* the array behind it once it is a copy */
+    struct labels now; /* what rules see */
+    struct label *own; /* the array behind it once it is a copy */
     size_t capacity;
 };
 
@@ -279,10 +291,12 @@ static void replace(struct builder *b, const struct relabel_rule *r, struct str 
     struct str *found = groups;
     if (count > GROUPS_MAX)
         found = arena_alloc_array(b->arena, count, sizeof *found);
-    bool match = needs_groups ? regex_find(r->re, value, 0, found, count) : regex_match(r->re, value);
+    bool match =
+        needs_groups ? regex_find(r->re, value, 0, found, count) : regex_match(r->re, value);
     if (!match)
         return;
-    struct str target = r->plain_target ? r->target_label : expand(b, r, r->target_label, found, count);
+    struct str target =
+        r->plain_target ? r->target_label : expand(b, r, r->target_label, found, count);
     if (!name_is_valid(r, target))
         return;
     struct str result = r->plain_replacement ? r->replacement
@@ -373,8 +387,8 @@ static bool apply_one(struct builder *b, const struct relabel_rule *r)
     return true;
 }
 
-bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in, struct arena *a,
-                   struct labels *out)
+bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in,
+                   struct arena *a, struct labels *out)
 {
     struct builder b = { .arena = a, .now = in };
     for (size_t i = 0; i < rules_count; i++)

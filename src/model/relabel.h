@@ -18,8 +18,17 @@
 #include <stdint.h>
 
 enum relabel_action {
-    RELABEL_REPLACE, RELABEL_KEEP, RELABEL_DROP, RELABEL_KEEPEQUAL, RELABEL_DROPEQUAL, RELABEL_HASHMOD,
-    RELABEL_LABELMAP, RELABEL_LABELDROP, RELABEL_LABELKEEP, RELABEL_LOWERCASE, RELABEL_UPPERCASE,
+    RELABEL_REPLACE,
+    RELABEL_KEEP,
+    RELABEL_DROP,
+    RELABEL_KEEPEQUAL,
+    RELABEL_DROPEQUAL,
+    RELABEL_HASHMOD,
+    RELABEL_LABELMAP,
+    RELABEL_LABELDROP,
+    RELABEL_LABELKEEP,
+    RELABEL_LOWERCASE,
+    RELABEL_UPPERCASE,
 };
 struct str relabel_action_text(enum relabel_action a);
 /* Case-insensitive. ERR_INVALID `unknown relabel action "x"`. */
@@ -46,12 +55,13 @@ struct relabel_rule {
 };
 
 /* ERR_INVALID with upstream's texts; a regex's own error as it is. */
-MUST_CHECK bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names, struct err *err);
+MUST_CHECK bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names,
+                                     struct err *err);
 void relabel_rule_deinit(struct relabel_rule *r);
 
 /* Runs the rules over `in`; false: dropped. *out is `in` itself if nothing changed, else lives in the arena (names and
  * values may still point into `in` and into the rules). */
-bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in, struct arena *a,
-                   struct labels *out);
+bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in,
+                   struct arena *a, struct labels *out);
 
 #endif

@@ -40,36 +40,44 @@ static bool read_name_validation(struct binding *b, struct str text, void *out, 
 {
     (void)b;
     if (text.n && !str_eq(text, STR("utf8")) && !str_eq(text, STR("legacy")))
-        return err_set(err, ERR_INVALID, "unrecognized ValidationScheme: %s", bind_quote(text).text);
+        return err_set(err, ERR_INVALID, "unrecognized ValidationScheme: %s",
+                       bind_quote(text).text);
     *(struct str *)out = text;
     return true;
 }
 
 const struct bind_scalar name_validation_scalar = {
-    .size = sizeof(struct str), .parse = read_name_validation,
+    .size = sizeof(struct str),
+    .parse = read_name_validation,
 };
 static const struct bind_scalar regex_scalar = {
-    .size = sizeof(struct str), .parse = read_text, .is_zero = regex_is_default,
+    .size = sizeof(struct str),
+    .parse = read_text,
+    .is_zero = regex_is_default,
 };
 static const struct bind_scalar action_scalar = {
-    .size = sizeof(struct str), .parse = read_action,
+    .size = sizeof(struct str),
+    .parse = read_action,
 };
 static const struct bind_scalar label_name_scalar = {
-    .size = sizeof(struct str), .parse = read_label_name,
+    .size = sizeof(struct str),
+    .parse = read_label_name,
 };
 
 static const struct bind rule_fields[] = {
-    BIND_SCALARS(struct relabel_rule, source_labels, "source_labels", "Labels whose values are joined.",
-                 &label_name_scalar, .go_type = "model.LabelNames", .flow = true),
-    BIND_STR(struct relabel_rule, separator, "separator", "What is put between the values.", .fallback = ";",
-             .always = true),
-    BIND_SCALAR(struct relabel_rule, regex_text, "regex", "What the joined values, or names of labels, must match; (.*).",
-                &regex_scalar),
+    BIND_SCALARS(struct relabel_rule, source_labels, "source_labels",
+                 "Labels whose values are joined.", &label_name_scalar,
+                 .go_type = "model.LabelNames", .flow = true),
+    BIND_STR(struct relabel_rule, separator, "separator", "What is put between the values.",
+             .fallback = ";", .always = true),
+    BIND_SCALAR(struct relabel_rule, regex_text, "regex",
+                "What the joined values, or names of labels, must match; (.*).", &regex_scalar),
     BIND_U64(struct relabel_rule, modulus, "modulus", "Of the hash of the joined values."),
     BIND_STR(struct relabel_rule, target_label, "target_label", "The label that is written."),
-    BIND_STR(struct relabel_rule, replacement, "replacement", "Its value; groups of the regex as $1.", .fallback = "$1",
-             .always = true),
-    BIND_SCALAR(struct relabel_rule, action_text, "action", "What is done.", &action_scalar, .fallback = "replace"),
+    BIND_STR(struct relabel_rule, replacement, "replacement",
+             "Its value; groups of the regex as $1.", .fallback = "$1", .always = true),
+    BIND_SCALAR(struct relabel_rule, action_text, "action", "What is done.", &action_scalar,
+                .fallback = "replace"),
 };
 
 static void rule_init(void *object)
@@ -93,12 +101,13 @@ static bool rule_check(struct binding *b, void *object, struct err *err)
     return r->re != NULL;
 }
 
-const struct bind_type relabel_rule_bind =
-    BIND_TYPE("relabel.plain", struct relabel_rule, rule_fields, .title = "relabel_config", .init = rule_init,
-              .check = rule_check, .line_offset = offsetof(struct relabel_rule, line),
-              .null_offset = offsetof(struct relabel_rule, is_null));
+const struct bind_type relabel_rule_bind = BIND_TYPE(
+    "relabel.plain", struct relabel_rule, rule_fields, .title = "relabel_config", .init = rule_init,
+    .check = rule_check, .line_offset = offsetof(struct relabel_rule, line),
+    .null_offset = offsetof(struct relabel_rule, is_null));
 
-bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const char *text, struct err *err)
+bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const char *text,
+                              struct err *err)
 {
     for (size_t i = 0; i < n; i++)
         if (rules[i].is_null)
@@ -106,7 +115,8 @@ bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const 
     return true;
 }
 
-bool relabel_rules_finish(struct relabel_rule *rules, size_t n, enum name_validation names, struct err *err)
+bool relabel_rules_finish(struct relabel_rule *rules, size_t n, enum name_validation names,
+                          struct err *err)
 {
     for (size_t i = 0; i < n; i++)
         if (!relabel_rule_prepare(&rules[i], names, err)) {

@@ -10,7 +10,7 @@
 #include "yaml/bind.h"
 
 /* A row for a list of rules: `struct relabel_rule *relabel; size_t relabel_count;`. */
-#define BIND_RELABEL(struct_, field_, key_, doc_) \
+#define BIND_RELABEL(struct_, field_, key_, doc_)                                                  \
     BIND_LIST(struct_, field_, key_, doc_, &relabel_rule_bind, .go_type = "[]*relabel.Config")
 
 extern const struct bind_type relabel_rule_bind;
@@ -18,8 +18,10 @@ extern const struct bind_type relabel_rule_bind;
 extern const struct bind_scalar name_validation_scalar;
 
 /* For the check of the object that was read: no element may be null. `text` is what upstream says to one. */
-MUST_CHECK bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const char *text, struct err *err);
+MUST_CHECK bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n,
+                                         const char *text, struct err *err);
 /* Makes every rule ready for relabel_apply(). Errors: ERR_INVALID in upstream's words, with the rule's line. */
-MUST_CHECK bool relabel_rules_finish(struct relabel_rule *rules, size_t n, enum name_validation names, struct err *err);
+MUST_CHECK bool relabel_rules_finish(struct relabel_rule *rules, size_t n,
+                                     enum name_validation names, struct err *err);
 
 #endif

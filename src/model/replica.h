@@ -31,8 +31,8 @@ struct replica {
     MUST_CHECK bool (*check)(struct str bytes, struct err *err);
     /* Merges records from the front of checked bytes, at most records_max of them, and returns how many bytes they
      * took; the caller comes back with the rest. `changed` is called once for each record that was news. */
-    size_t (*merge)(void *state, struct wire_time now, struct str bytes, size_t records_max, replica_changed *changed,
-                    void *arg);
+    size_t (*merge)(void *state, struct wire_time now, struct str bytes, size_t records_max,
+                    replica_changed *changed, void *arg);
     /* Appends the state's records from *cursor on (0 at first) until all are written or `out` has grown by bytes_max;
      * true while there is more. What changes between two calls may or may not be in: its own broadcast carries it. */
     bool (*encode)(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out);

@@ -32,7 +32,8 @@ static bool is_number_byte(char c)
 }
 
 /* One number and its unit. */
-static bool cut_piece(struct str all, struct str *rest, size_t from, size_t to, double *sum, struct err *err)
+static bool cut_piece(struct str all, struct str *rest, size_t from, size_t to, double *sum,
+                      struct err *err)
 {
     size_t n = 0, u;
     while (n < rest->n && is_number_byte(rest->p[n]))
@@ -49,10 +50,12 @@ static bool cut_piece(struct str all, struct str *rest, size_t from, size_t to, 
             *sum += value * (double)units[i].bytes;
             return true;
         }
-    return err_set(err, ERR_INVALID, "units: unknown unit %.*s in %.*s", STR_ARG(name), STR_ARG(all));
+    return err_set(err, ERR_INVALID, "units: unknown unit %.*s in %.*s", STR_ARG(name),
+                   STR_ARG(all));
 }
 
-static bool sum_pieces(struct str all, struct str rest, size_t from, size_t to, double *sum, struct err *err)
+static bool sum_pieces(struct str all, struct str rest, size_t from, size_t to, double *sum,
+                       struct err *err)
 {
     *sum = 0;
     while (rest.n)
@@ -74,7 +77,8 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
     }
     if (rest.n == 0)
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(text));
-    if (!sum_pieces(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) && !sum_pieces(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
+    if (!sum_pieces(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) &&
+        !sum_pieces(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
         return false;
     if (sum >= 9223372036854775808.0)
         return err_set(err, ERR_INVALID, "units: overflow parsing unit");

@@ -32,7 +32,8 @@ static bool same_slice(struct str a, struct str b)
 }
 
 /* `before` is the set whose names may be shared, `copied` what became of it. */
-static struct labels put_labels(struct block *b, struct labels from, struct labels before, struct labels copied)
+static struct labels put_labels(struct block *b, struct labels from, struct labels before,
+                                struct labels copied)
 {
     struct label *v = b->labels;
     b->labels_count += from.n;
@@ -40,7 +41,9 @@ static struct labels put_labels(struct block *b, struct labels from, struct labe
         b->labels += from.n;
     for (size_t i = 0; i < from.n; i++) {
         bool shared = i < before.n && same_slice(from.v[i].name, before.v[i].name);
-        struct str name = !shared ? put_text(b, from.v[i].name) : b->texts ? copied.v[i].name : STR_EMPTY;
+        struct str name = !shared    ? put_text(b, from.v[i].name)
+                          : b->texts ? copied.v[i].name
+                                     : STR_EMPTY;
         struct str value = put_text(b, from.v[i].value);
         if (b->texts)
             v[i] = (struct label){ name, value };
@@ -49,7 +52,8 @@ static struct labels put_labels(struct block *b, struct labels from, struct labe
 }
 
 /* Measures, or copies into `copy`. The same walk for both, so that they cannot disagree. */
-static void put_group(struct block *b, const struct target_group *g, struct target_group *copy, struct labels *targets)
+static void put_group(struct block *b, const struct target_group *g, struct target_group *copy,
+                      struct labels *targets)
 {
     struct labels none = { 0 }, last = none;
     struct str source = put_text(b, g->source);
@@ -71,8 +75,10 @@ const struct target_group *target_group_new(const struct target_group *g)
 {
     struct block measure = { 0 };
     put_group(&measure, g, NULL, NULL);
-    size_t targets_bytes = g->targets_count * sizeof(struct labels), labels_bytes = measure.labels_count * sizeof(struct label);
-    char *memory = mem_alloc(sizeof(struct target_group) + targets_bytes + labels_bytes + measure.bytes + 1);
+    size_t targets_bytes = g->targets_count * sizeof(struct labels),
+           labels_bytes = measure.labels_count * sizeof(struct label);
+    char *memory =
+        mem_alloc(sizeof(struct target_group) + targets_bytes + labels_bytes + measure.bytes + 1);
     struct target_group *copy = (void *)memory;
     struct labels *targets = (void *)(copy + 1);
     struct block b = { .labels = (void *)((char *)targets + targets_bytes) };
@@ -105,7 +111,8 @@ bool target_group_eq(const struct target_group *a, const struct target_group *b)
 {
     if (a == b)
         return true;
-    bool eq = a->targets_count == b->targets_count && str_eq(a->source, b->source) && labels_eq(a->labels, b->labels);
+    bool eq = a->targets_count == b->targets_count && str_eq(a->source, b->source) &&
+              labels_eq(a->labels, b->labels);
     for (size_t i = 0; eq && i < a->targets_count; i++)
         eq = labels_eq(a->targets[i], b->targets[i]);
     return eq;
@@ -115,7 +122,8 @@ bool target_group_eq(const struct target_group *a, const struct target_group *b)
 
 static int by_source(const void *a, const void *b)
 {
-    return str_cmp((*(const struct target_group *const *)a)->source, (*(const struct target_group *const *)b)->source);
+    return str_cmp((*(const struct target_group *const *)a)->source,
+                   (*(const struct target_group *const *)b)->source);
 }
 
 const struct target_set *target_set_new(const struct target_group *const *groups, size_t n)

@@ -20,7 +20,7 @@ struct target_group {
     struct labels labels;         /* of every target that has not its own of that name */
     const struct labels *targets; /* each with __address__ */
     size_t targets_count;
-    atomic_uint refs;             /* only of those made by target_group_new() */
+    atomic_uint refs; /* only of those made by target_group_new() */
 };
 /* A copy in one block of memory; one reference. */
 const struct target_group *target_group_new(const struct target_group *g);
@@ -36,7 +36,7 @@ struct target_set {
 /* Retains the groups; one reference. */
 const struct target_set *target_set_new(const struct target_group *const *groups, size_t n);
 const struct target_set *target_set_retain(const struct target_set *s);
-void target_set_release(const struct target_set *s); /* any thread; NULL is fine */
+void target_set_release(const struct target_set *s);   /* any thread; NULL is fine */
 size_t target_set_targets(const struct target_set *s); /* how many targets in all */
 
 #endif

@@ -12,20 +12,23 @@
 
 static bool parse_minute(struct str text, int64_t *minute, struct err *err)
 {
-    bool shaped = text.n == 5 && text.p[2] == ':' && ascii_is_digit(text.p[0]) && ascii_is_digit(text.p[1]) &&
-                  ascii_is_digit(text.p[3]) && ascii_is_digit(text.p[4]);
+    bool shaped = text.n == 5 && text.p[2] == ':' && ascii_is_digit(text.p[0]) &&
+                  ascii_is_digit(text.p[1]) && ascii_is_digit(text.p[3]) &&
+                  ascii_is_digit(text.p[4]);
     int64_t hours = 0, minutes = 0;
     if (shaped) {
         hours = (text.p[0] - '0') * 10 + (text.p[1] - '0');
         minutes = (text.p[3] - '0') * 10 + (text.p[4] - '0');
     }
     if (!shaped || hours > 24 || minutes > 59 || (hours == 24 && minutes > 0))
-        return err_set(err, ERR_INVALID, "couldn't parse timestamp %.*s, invalid format", STR_ARG(text));
+        return err_set(err, ERR_INVALID, "couldn't parse timestamp %.*s, invalid format",
+                       STR_ARG(text));
     *minute = hours * 60 + minutes;
     return true;
 }
 
-bool interval_parse_times(struct str start, struct str end, struct interval_range *r, struct err *err)
+bool interval_parse_times(struct str start, struct str end, struct interval_range *r,
+                          struct err *err)
 {
     if (start.n == 0 || end.n == 0)
         return err_set(err, ERR_INVALID, "both start and end times must be provided");
@@ -42,7 +45,8 @@ static bool read_integer(struct str text, int64_t *v, struct err *err)
 {
     if (num_parse_i64(text, 10, v))
         return true;
-    struct str digits = str_starts(text, STR("-")) || str_starts(text, STR("+")) ? str_from(text, 1) : text;
+    struct str digits =
+        str_starts(text, STR("-")) || str_starts(text, STR("+")) ? str_from(text, 1) : text;
     bool all_digits = digits.n > 0;
     for (size_t i = 0; i < digits.n; i++)
         all_digits = all_digits && ascii_is_digit(digits.p[i]);
@@ -67,7 +71,8 @@ static bool read_month(struct str text, int64_t *v, struct err *err)
             *v = month;
             return true;
         }
-    return num_parse_i64(text, 10, v) || err_set(err, ERR_INVALID, "%.*s is not a valid month", STR_ARG(text));
+    return num_parse_i64(text, 10, v) ||
+           err_set(err, ERR_INVALID, "%.*s is not a valid month", STR_ARG(text));
 }
 
 static void lower(struct buf *out, struct str text)
@@ -80,7 +85,8 @@ static void lower(struct buf *out, struct str text)
     }
 }
 
-static bool parse_lower(struct str text, read_member *read, struct interval_range *r, struct err *err)
+static bool parse_lower(struct str text, read_member *read, struct interval_range *r,
+                        struct err *err)
 {
     struct str rest = text, head, tail;
     (void)str_split(&rest, ':', &head);
@@ -91,11 +97,13 @@ static bool parse_lower(struct str text, read_member *read, struct interval_rang
         return true;
     }
     if (str_split(&rest, ':', &tail))
-        return err_set(err, ERR_INVALID, "couldn't parse range %.*s, invalid format", STR_ARG(text));
+        return err_set(err, ERR_INVALID, "couldn't parse range %.*s, invalid format",
+                       STR_ARG(text));
     return read(head, &r->begin, err) && read(tail, &r->end, err);
 }
 
-static bool parse_range(struct str text, read_member *read, struct interval_range *r, struct err *err)
+static bool parse_range(struct str text, read_member *read, struct interval_range *r,
+                        struct err *err)
 {
     struct buf low = { 0 };
     lower(&low, text);
@@ -116,13 +124,15 @@ bool interval_parse_weekdays(struct str text, struct interval_range *r, struct e
 static bool check_day(int64_t day, struct err *err)
 {
     if (day == 0 || day < -31 || day > 31)
-        return err_set(err, ERR_INVALID, "%lld is not a valid day of the month: out of range", (long long)day);
+        return err_set(err, ERR_INVALID, "%lld is not a valid day of the month: out of range",
+                       (long long)day);
     return true;
 }
 
 bool interval_parse_days_of_month(struct str text, struct interval_range *r, struct err *err)
 {
-    if (!parse_range(text, read_integer, r, err) || !check_day(r->begin, err) || !check_day(r->end, err))
+    if (!parse_range(text, read_integer, r, err) || !check_day(r->begin, err) ||
+        !check_day(r->end, err))
         return false;
     if (r->begin < 0 && r->end > 0)
         return err_set(err, ERR_INVALID, "end day must be negative if start day is negative");
@@ -130,8 +140,8 @@ bool interval_parse_days_of_month(struct str text, struct interval_range *r, str
     int64_t begin = r->begin < 0 ? 28 + r->begin : r->begin;
     int64_t end = r->end < 0 ? 28 + r->end : r->end;
     if (begin > end)
-        return err_set(err, ERR_INVALID, "end day %lld is always before start day %lld", (long long)r->end,
-                       (long long)r->begin);
+        return err_set(err, ERR_INVALID, "end day %lld is always before start day %lld",
+                       (long long)r->end, (long long)r->begin);
     return true;
 }
 
@@ -156,8 +166,8 @@ bool interval_parse_years(struct str text, struct interval_range *r, struct err 
     if (!parse_range(text, read_integer, r, err))
         return false;
     if (r->begin > r->end)
-        return err_set(err, ERR_INVALID, "end year %lld is before start year %lld", (long long)r->end,
-                       (long long)r->begin);
+        return err_set(err, ERR_INVALID, "end year %lld is before start year %lld",
+                       (long long)r->end, (long long)r->begin);
     return true;
 }
 
@@ -193,8 +203,8 @@ bool time_interval_contains(const struct time_interval *iv, int64_t unix_s)
     zone_civil(iv->zone, (struct wire_time){ unix_s, 0 }, &c);
     int minute = c.hour * 60 + c.minute;
     return in_ranges(&iv->times, minute, minute + 1) && in_days_of_month(&iv->days_of_month, &c) &&
-           in_ranges(&iv->months, c.month, c.month) && in_ranges(&iv->weekdays, c.weekday, c.weekday) &&
-           in_ranges(&iv->years, c.year, c.year);
+           in_ranges(&iv->months, c.month, c.month) &&
+           in_ranges(&iv->weekdays, c.weekday, c.weekday) && in_ranges(&iv->years, c.year, c.year);
 }
 
 void interval_write_minute(struct buf *b, int64_t minute)

@@ -87,7 +87,8 @@ void claim_reader_init(struct claim_reader *r, struct str bytes)
 {
     *r = (struct claim_reader){ .rest = str_from(bytes, 1), .holder = STR_EMPTY };
     r->failed = bytes.n == 0 || bytes.n > CLAIM_BYTES_MAX || bytes.p[0] != VERSION ||
-                !uvarint_take_str(&r->rest, &r->holder) || r->holder.n == 0 || r->holder.n > CLAIM_NAME_MAX;
+                !uvarint_take_str(&r->rest, &r->holder) || r->holder.n == 0 ||
+                r->holder.n > CLAIM_NAME_MAX;
 }
 
 static bool take_more(struct claim_reader *r, struct claim_message *m)
@@ -105,8 +106,10 @@ bool claim_reader_next(struct claim_reader *r, struct claim_message *m)
     r->failed = r->rest.n < HEAD_BYTES || r->rest.p[0] < CLAIM_FAIL || r->rest.p[0] > CLAIM_BUSY;
     if (r->failed)
         return false;
-    *m = (struct claim_message){ .kind = (enum claim_kind)r->rest.p[0], .key = get_le64(r->rest.p + 1),
-                                 .holder = r->holder, .seen = WIRE_TIME_ZERO };
+    *m = (struct claim_message){ .kind = (enum claim_kind)r->rest.p[0],
+                                 .key = get_le64(r->rest.p + 1),
+                                 .holder = r->holder,
+                                 .seen = WIRE_TIME_ZERO };
     r->rest = str_from(r->rest, HEAD_BYTES);
     r->failed = !take_u32(&r->rest, UINT32_MAX, &m->serial) || !take_more(r, m);
     return !r->failed;

@@ -20,9 +20,12 @@
 #define CLAIMS_MESH_KEY "tocsin.claim"
 
 enum claim_kind {
-    CLAIM_FAIL = 1, /* an attempt of the sender came to nothing, or it does not want its turn; to all */
-    CLAIM_ASK = 2,  /* the sender's own time has not come: may it have the turn that came to nothing? To the lender */
-    CLAIM_DUE = 3,  /* the sender's own time is near, or it is a lender that was away: is anybody at it? To all */
+    CLAIM_FAIL =
+        1, /* an attempt of the sender came to nothing, or it does not want its turn; to all */
+    CLAIM_ASK =
+        2, /* the sender's own time has not come: may it have the turn that came to nothing? To the lender */
+    CLAIM_DUE =
+        3, /* the sender's own time is near, or it is a lender that was away: is anybody at it? To all */
     CLAIM_YES = 4,  /* the lender's answer to the one who asked: it may try now */
     CLAIM_BUSY = 5, /* the answer of who is trying, or has lent its turn to somebody else */
 };
@@ -30,9 +33,11 @@ struct claim_message {
     enum claim_kind kind;
     uint64_t key;      /* claim_key() */
     struct str holder; /* who says it */
-    uint32_t serial;   /* of the question; CLAIM_FAIL: the last one that the sender asked under the key, or 0 */
-    uint32_t wait_ms;  /* CLAIM_BUSY: ask again then at the latest; at most CLAIM_WAIT_MAX */
-    struct wire_time seen; /* CLAIM_ASK, CLAIM_DUE: timestamp of the log entry that the sender has; WIRE_TIME_ZERO: none */
+    uint32_t
+        serial; /* of the question; CLAIM_FAIL: the last one that the sender asked under the key, or 0 */
+    uint32_t wait_ms; /* CLAIM_BUSY: ask again then at the latest; at most CLAIM_WAIT_MAX */
+    struct wire_time
+        seen; /* CLAIM_ASK, CLAIM_DUE: timestamp of the log entry that the sender has; WIRE_TIME_ZERO: none */
 };
 uint64_t claim_key(struct str nflog_key);
 
@@ -51,7 +56,8 @@ struct claim_reader {
     struct str rest, holder;
     bool failed;
 };
-#define CLAIM_BATCH_MAX (CLAIM_BYTES_MAX / 10) /* messages of one batch: kind, key and serial are ten bytes */
+#define CLAIM_BATCH_MAX                                                                            \
+    (CLAIM_BYTES_MAX / 10) /* messages of one batch: kind, key and serial are ten bytes */
 void claim_reader_init(struct claim_reader *r, struct str bytes);
 MUST_CHECK bool claim_reader_next(struct claim_reader *r, struct claim_message *m);
 

@@ -14,12 +14,12 @@ struct claim {
     struct claim *older, *newer;
     mono_ms touched;
     bool offered;
-    mono_ms failed_at;  /* if offered */
-    uint32_t behind;    /* so many failures of others this node still lets go first */
-    uint64_t holder;    /* claim_key() of a name: to whom it is lent, or was last */
-    uint32_t serial;    /* of its question */
+    mono_ms failed_at; /* if offered */
+    uint32_t behind;   /* so many failures of others this node still lets go first */
+    uint64_t holder;   /* claim_key() of a name: to whom it is lent, or was last */
+    uint32_t serial;   /* of its question */
     bool lent, recalled;
-    mono_ms lent_until; /* if lent */
+    mono_ms lent_until;    /* if lent */
     struct wire_time seen; /* the same: the entry that the holder knew */
 };
 struct claims {
@@ -135,7 +135,8 @@ bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, i
     const struct claim *before = map64_get(&c->by_key, m->key);
     if (before && !is_over(before, now)) {
         bool is_his = before->holder == who;
-        if (is_his ? !before->lent && !is_later(m->serial, before->serial) : before->lent && mono_before(now, before->lent_until))
+        if (is_his ? !before->lent && !is_later(m->serial, before->serial)
+                   : before->lent && mono_before(now, before->lent_until))
             return false;
     }
     struct claim *k = touch(c, now, m->key);

@@ -40,7 +40,8 @@
 struct claim_member {
     struct str name;
     bool claims; /* takes part: a tocsin node */
-    bool absent; /* one that takes part and failed a short time ago: it may only pause, and is still asked */
+    bool
+        absent; /* one that takes part and failed a short time ago: it may only pause, and is still asked */
 };
 struct claim_members {
     const struct claim_member *v;
@@ -66,7 +67,8 @@ mono_ms claims_stands_back_until(const struct claims *c, uint64_t key, int64_t g
 
 /* The lender lends its turn, in answer to the question m. False: it is somebody else's at present, or the question is older than
  * the failure that followed it. */
-MUST_CHECK bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, int64_t for_ms);
+MUST_CHECK bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m,
+                            int64_t for_ms);
 /* The lender hears that somebody is at it without having asked: as if it had lent its turn. */
 void claims_taken(struct claims *c, mono_ms now, const struct claim_message *busy);
 /* A loan that has run out without a word lasts `for_ms` more, once. True: the caller asks who is at it. */

@@ -40,15 +40,28 @@ struct nflog {
 
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 const struct metric_desc nflog_metrics[] = {
-    METRIC(SUMMARY, struct nflog_stats, gc_duration, "alertmanager_nflog_gc_duration_seconds", "Time spent removing expired entries from the notification log."),
-    METRIC(SUMMARY, struct nflog_stats, snapshot_duration, "alertmanager_nflog_snapshot_duration_seconds", "Time spent encoding and writing the nflog file."),
-    METRIC(GAUGE, struct nflog_stats, snapshot_size, "alertmanager_nflog_snapshot_size_bytes", "Length of the nflog file when it was last written."),
-    METRIC(COUNTER, struct nflog_stats, maintenance, "alertmanager_nflog_maintenance_total", "Maintenance runs, each of which prunes the notification log and writes it to disk."),
-    METRIC(COUNTER, struct nflog_stats, maintenance_errors, "alertmanager_nflog_maintenance_errors_total", "Maintenance runs that could not write the notification log to disk."),
-    METRIC(COUNTER, struct nflog_stats, queries, "alertmanager_nflog_queries_total", "Lookups of a group's last notification in the notification log."),
-    METRIC(COUNTER, struct nflog_stats, query_errors, "alertmanager_nflog_query_errors_total", "Lookups in the notification log that found no entry."),
-    METRIC(HISTOGRAM, struct nflog_stats, query_duration, "alertmanager_nflog_query_duration_seconds", "Time that a lookup in the notification log took."),
-    METRIC(COUNTER, struct nflog_stats, propagated, "alertmanager_nflog_gossip_messages_propagated_total", "Notification log updates from peers that were new here and were broadcast again."),
+    METRIC(SUMMARY, struct nflog_stats, gc_duration, "alertmanager_nflog_gc_duration_seconds",
+           "Time spent removing expired entries from the notification log."),
+    METRIC(SUMMARY, struct nflog_stats, snapshot_duration,
+           "alertmanager_nflog_snapshot_duration_seconds",
+           "Time spent encoding and writing the nflog file."),
+    METRIC(GAUGE, struct nflog_stats, snapshot_size, "alertmanager_nflog_snapshot_size_bytes",
+           "Length of the nflog file when it was last written."),
+    METRIC(COUNTER, struct nflog_stats, maintenance, "alertmanager_nflog_maintenance_total",
+           "Maintenance runs, each of which prunes the notification log and writes it to disk."),
+    METRIC(COUNTER, struct nflog_stats, maintenance_errors,
+           "alertmanager_nflog_maintenance_errors_total",
+           "Maintenance runs that could not write the notification log to disk."),
+    METRIC(COUNTER, struct nflog_stats, queries, "alertmanager_nflog_queries_total",
+           "Lookups of a group's last notification in the notification log."),
+    METRIC(COUNTER, struct nflog_stats, query_errors, "alertmanager_nflog_query_errors_total",
+           "Lookups in the notification log that found no entry."),
+    METRIC(HISTOGRAM, struct nflog_stats, query_duration,
+           "alertmanager_nflog_query_duration_seconds",
+           "Time that a lookup in the notification log took."),
+    METRIC(COUNTER, struct nflog_stats, propagated,
+           "alertmanager_nflog_gossip_messages_propagated_total",
+           "Notification log updates from peers that were new here and were broadcast again."),
 };
 const size_t nflog_metrics_count = ARRAY_LEN(nflog_metrics);
 
@@ -155,7 +168,9 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
     bool ok = true;
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1 && f.type == PB_LEN) {
-            *p = (struct parsed){ { .group_key = STR_EMPTY, .expires_at = p->entry.expires_at }, f.bytes, .has_entry = true };
+            *p = (struct parsed){ { .group_key = STR_EMPTY, .expires_at = p->entry.expires_at },
+                                  f.bytes,
+                                  .has_entry = true };
             ok = parse_body(p);
         } else if (f.number == 2 && f.type == PB_LEN) {
             ok = pb_read_time(f.bytes, &p->entry.expires_at);
@@ -164,7 +179,8 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
     if (!ok || r.failed)
         return err_set(err, ERR_CORRUPT, "notification log entry: damaged message");
     if (!p->has_receiver)
-        return err_set(err, ERR_CORRUPT, "notification log entry without %s", p->has_entry ? "receiver" : "entry");
+        return err_set(err, ERR_CORRUPT, "notification log entry without %s",
+                       p->has_entry ? "receiver" : "entry");
     return true;
 }
 
@@ -247,7 +263,8 @@ static void write_record(struct buf *out, const struct nflog_entry *e)
     if (e->group_key.n)
         pb_write_str(out, 1, e->group_key);
     size_t receiver = pb_begin(out, 2);
-    if (e->receiver.name.n) { /* YAML's !!binary makes any bytes a name; no reader takes a string that is not UTF-8 */
+    if (e->receiver.name
+            .n) { /* YAML's !!binary makes any bytes a name; no reader takes a string that is not UTF-8 */
         size_t name = pb_begin(out, 1);
         utf8_append_valid(out, e->receiver.name);
         pb_end(out, name);
@@ -353,7 +370,8 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->doubted = false;
     struct place *before = map_put(&l->by_key, p->key, p);
     ASSERT(!before || l->places[before->at] == before); /* N1 */
-    ASSERT(!before || before->doubted || wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
+    ASSERT(!before || before->doubted ||
+           wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
     p->at = before ? before->at : take_place(l);
     l->places[p->at] = p;
     ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
@@ -406,8 +424,8 @@ bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_
     return p != NULL;
 }
 
-void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, int64_t repeat_interval_ms,
-               struct buf *record)
+void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+               int64_t repeat_interval_ms, struct buf *record)
 {
     struct buf key = { 0 };
     nflog_key_write(&key, entry->group_key, &entry->receiver);
@@ -417,7 +435,8 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     if (nflog_timestamp(l, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
         e.timestamp = wire_time_add_ns(stored, 1);
     int64_t life_ms = l->retention_ms, twice_ms;
-    if (!__builtin_mul_overflow(repeat_interval_ms, INT64_C(2), &twice_ms) && twice_ms > 0 && twice_ms < life_ms)
+    if (!__builtin_mul_overflow(repeat_interval_ms, INT64_C(2), &twice_ms) && twice_ms > 0 &&
+        twice_ms < life_ms)
         life_ms = twice_ms;
     e.expires_at = wire_time_add_ms(e.timestamp, life_ms);
     buf_reset(&l->scratch);
@@ -427,7 +446,8 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     buf_deinit(&key);
 }
 
-void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, struct buf *record)
+void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+                  struct buf *record)
 {
     if (wire_time_cmp(entry->expires_at, wire_time_add_ms(now, l->retention_ms / 2)) > 0)
         return;
@@ -463,7 +483,8 @@ static bool check(struct str bytes, struct err *err)
     struct parsed p;
     while (uvarint_take_str(&bytes, &record)) {
         if (record.n > NFLOG_RECORD_BYTES_MAX)
-            return err_set(err, ERR_CORRUPT, "notification log entry too large: %zu bytes", record.n);
+            return err_set(err, ERR_CORRUPT, "notification log entry too large: %zu bytes",
+                           record.n);
         if (!parse_record(record, &p, err))
             return false;
     }
@@ -484,7 +505,8 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
     if (!parse_record(record, &p, &err))
         return false;
     const struct nflog_entry *e = &p.entry;
-    if (!loading && (wire_time_cmp(e->expires_at, now) < 0 || e->timestamp.s >= PB_TIME_UPDATED_MAX))
+    if (!loading &&
+        (wire_time_cmp(e->expires_at, now) < 0 || e->timestamp.s >= PB_TIME_UPDATED_MAX))
         return false;
     buf_reset(&l->scratch);
     nflog_key_write(&l->scratch, e->group_key, &e->receiver);
@@ -496,8 +518,8 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
     return true;
 }
 
-static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max, replica_changed *changed,
-                    void *arg)
+static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
+                    replica_changed *changed, void *arg)
 {
     struct nflog *l = state;
     struct str rest = bytes, record;
@@ -530,7 +552,9 @@ static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct
 
 struct replica nflog_replica(struct nflog *l)
 {
-    return (struct replica){ .key = STR("nfl"), .state = l, .check = check, .merge = merge, .encode = encode };
+    return (struct replica){
+        .key = STR("nfl"), .state = l, .check = check, .merge = merge, .encode = encode
+    };
 }
 
 void nflog_doubt(struct nflog *l)

@@ -66,22 +66,25 @@ void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), 
 void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *r);
 
 /* False if there is none. An expired entry that was not collected yet still counts. */
-MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_entry *e);
+MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key,
+                            struct nflog_entry *e);
 /* Only its timestamp; false if there is none. No allocation. */
 MUST_CHECK bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp);
 
 /* By claim_key() of its key the record, with its length before it, is appended; false if there is none later than `seen`. */
-MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t claim, struct wire_time seen, struct buf *record);
+MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t claim, struct wire_time seen,
+                            struct buf *record);
 
 /* What was said. The timestamp becomes max(now, stored + 1 ns), expiry min(retention, 2 * repeat interval) after it.
  * entry->timestamp and expires_at are ignored. The record with its length before it is appended to `record`, unless it
  * is too large for peers and files. */
-void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, int64_t repeat_interval_ms,
-               struct buf *record);
+void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+               int64_t repeat_interval_ms, struct buf *record);
 /* Makes an entry that nflog_query() returned expire one retention period after now. Does nothing while more than half of that period
  * is left. The timestamp advances by one nanosecond so that peers accept the new record; the next repeat is due as before. The record
  * is appended to `record` as by nflog_log(). */
-void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, struct buf *record);
+void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+                  struct buf *record);
 /* Drops expired entries, looking at no more than count_max from *cursor on; true while there is more. */
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max);
 

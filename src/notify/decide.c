@@ -25,12 +25,16 @@ enum notify_reason notify_decide(const struct notify_question *q)
         return q->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
     if (!is_subset(q->firing, q->firing_count, q->entry_firing, q->entry_firing_count))
         return q->entry_firing_count ? NOTIFY_REASON_NEW_ALERTS : NOTIFY_REASON_FIRST;
-    bool ends_told = is_subset(q->resolved, q->resolved_count, q->entry_resolved, q->entry_resolved_count);
+    bool ends_told =
+        is_subset(q->resolved, q->resolved_count, q->entry_resolved, q->entry_resolved_count);
     if (!any_firing)
-        return q->entry_firing_count && !(q->entry_is_later && ends_told) ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_NONE;
+        return q->entry_firing_count && !(q->entry_is_later && ends_told)
+                   ? NOTIFY_REASON_ALL_RESOLVED
+                   : NOTIFY_REASON_NONE;
     if (q->send_resolved && !ends_told)
         return NOTIFY_REASON_SOME_RESOLVED;
-    if (q->firing_count && wire_time_cmp(q->entry_timestamp, wire_time_add_ms(q->now, -q->repeat_interval_ms)) < 0)
+    if (q->firing_count &&
+        wire_time_cmp(q->entry_timestamp, wire_time_add_ms(q->now, -q->repeat_interval_ms)) < 0)
         return NOTIFY_REASON_REPEAT;
     return NOTIFY_REASON_NONE;
 }

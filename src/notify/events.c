@@ -101,7 +101,9 @@ static void labels(struct json_writer *w, const char *key, struct labels ls)
 
 static void matchers(struct json_writer *w, const char *key, const struct matchers *ms)
 {
-    static const char *const names[] = { [MATCH_EQ] = "TYPE_EQUAL", [MATCH_NE] = "TYPE_NOT_EQUAL", [MATCH_RE] = "TYPE_REGEXP",
+    static const char *const names[] = { [MATCH_EQ] = "TYPE_EQUAL",
+                                         [MATCH_NE] = "TYPE_NOT_EQUAL",
+                                         [MATCH_RE] = "TYPE_REGEXP",
                                          [MATCH_NRE] = "TYPE_NOT_REGEXP" };
     struct buf rendered = { 0 };
     if (!ms || ms->n == 0)
@@ -121,7 +123,8 @@ static void matchers(struct json_writer *w, const char *key, const struct matche
     buf_deinit(&rendered);
 }
 
-static void alert(struct json_writer *w, const char *key, const struct alert *a, struct wire_time ends_at, bool resolved)
+static void alert(struct json_writer *w, const char *key, const struct alert *a,
+                  struct wire_time ends_at, bool resolved)
 {
     jw_key_object(w, str_c(key));
     number(w, "fingerprint", a->fp);
@@ -226,7 +229,8 @@ static void end(struct event_lines *ev, struct line *l)
     put_be32((uint8_t *)ev->lines.p + l->at + 1, u32_from_size(ev->lines.n - l->at - HEAD_BYTES));
 }
 
-void events_startup(struct event_lines *ev, struct wire_time now, struct str version, struct str build)
+void events_startup(struct event_lines *ev, struct wire_time now, struct str version,
+                    struct str build)
 {
     if (!ev)
         return;
@@ -244,7 +248,8 @@ void events_shutdown(struct event_lines *ev, struct wire_time now)
     end(ev, &l);
 }
 
-void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a, struct wire_time ends_at)
+void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a,
+                          struct wire_time ends_at)
 {
     if (!ev)
         return;
@@ -253,26 +258,28 @@ void events_alert_created(struct event_lines *ev, struct wire_time now, const st
     end(ev, &l);
 }
 
-static void grouped(struct event_lines *ev, struct wire_time now, enum event_type type, const struct event_group *g,
-                    const struct alert *a, struct wire_time ends_at)
+static void grouped(struct event_lines *ev, struct wire_time now, enum event_type type,
+                    const struct event_group *g, const struct alert *a, struct wire_time ends_at)
 {
     struct line l = begin(ev, now, type);
     jw_key_object(&l.w, STR("alert"));
     number(&l.w, "hash", a->nflog_hash);
-    alert(&l.w, "details", a, ends_at, type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
+    alert(&l.w, "details", a, ends_at,
+          type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
     jw_object_end(&l.w);
     group(&l.w, g);
     end(ev, &l);
 }
 
-void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g, const struct alert *a,
-                          struct wire_time ends_at)
+void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g,
+                          const struct alert *a, struct wire_time ends_at)
 {
     if (ev)
         grouped(ev, now, EVENT_ALERT_GROUPED, g, a, ends_at);
 }
 
-void events_alert_resolved(struct event_lines *ev, struct wire_time now, const struct event_group *g, const struct alert *a,
+void events_alert_resolved(struct event_lines *ev, struct wire_time now,
+                           const struct event_group *g, const struct alert *a,
                            struct wire_time ends_at)
 {
     if (ev)
@@ -290,7 +297,8 @@ static const char *const reasons[] = {
     [NOTIFY_REASON_UNKNOWN] = "",
 };
 
-void events_notification(struct event_lines *ev, struct wire_time now, const struct event_told *told)
+void events_notification(struct event_lines *ev, struct wire_time now,
+                         const struct event_told *told)
 {
     if (!ev)
         return;
@@ -324,7 +332,8 @@ void events_notification(struct event_lines *ev, struct wire_time now, const str
     buf_deinit(&interval);
 }
 
-void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s, bool updated)
+void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s,
+                    bool updated)
 {
     if (!ev)
         return;
@@ -333,7 +342,8 @@ void events_silence(struct event_lines *ev, struct wire_time now, const struct s
     end(ev, &l);
 }
 
-void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s, const struct alert *a)
+void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,
+                          const struct alert *a)
 {
     if (!ev)
         return;
@@ -343,8 +353,8 @@ void events_silence_muted(struct event_lines *ev, struct wire_time now, const st
     end(ev, &l);
 }
 
-void events_inhibition_muted(struct event_lines *ev, struct wire_time now, const struct inhibit_rule *rule, const struct alert *a,
-                             fingerprint by)
+void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
+                             const struct inhibit_rule *rule, const struct alert *a, fingerprint by)
 {
     if (!ev)
         return;

@@ -55,17 +55,24 @@ struct event_told {
     uint32_t index;
 };
 
-void events_startup(struct event_lines *ev, struct wire_time now, struct str version, struct str build);
+void events_startup(struct event_lines *ev, struct wire_time now, struct str version,
+                    struct str build);
 void events_shutdown(struct event_lines *ev, struct wire_time now);
-void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a, struct wire_time ends_at);
-void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g, const struct alert *a,
+void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a,
                           struct wire_time ends_at);
-void events_alert_resolved(struct event_lines *ev, struct wire_time now, const struct event_group *g, const struct alert *a,
+void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g,
+                          const struct alert *a, struct wire_time ends_at);
+void events_alert_resolved(struct event_lines *ev, struct wire_time now,
+                           const struct event_group *g, const struct alert *a,
                            struct wire_time ends_at);
-void events_notification(struct event_lines *ev, struct wire_time now, const struct event_told *told);
-void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s, bool updated);
-void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s, const struct alert *a);
-void events_inhibition_muted(struct event_lines *ev, struct wire_time now, const struct inhibit_rule *rule, const struct alert *a,
+void events_notification(struct event_lines *ev, struct wire_time now,
+                         const struct event_told *told);
+void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s,
+                    bool updated);
+void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,
+                          const struct alert *a);
+void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
+                             const struct inhibit_rule *rule, const struct alert *a,
                              fingerprint by);
 
 #endif

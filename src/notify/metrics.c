@@ -7,36 +7,63 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
 
 #define WAYS_MAX 4096 /* of receivers that may be gone; more are forgotten at a reload */
 
-#define HELP_TOTAL    "Notifications that an integration was due to deliver. Retries of one notification count once."
-#define HELP_FAILED   "Notifications abandoned after a permanent error or after their retries ran out, by reason."
+#define HELP_TOTAL                                                                                 \
+    "Notifications that an integration was due to deliver. Retries of one notification count "     \
+    "once."
+#define HELP_FAILED                                                                                \
+    "Notifications abandoned after a permanent error or after their retries ran out, by reason."
 #define HELP_REQUESTS "Delivery attempts, including retries."
 #define HELP_REQ_FAIL "Delivery attempts that ended in an error."
 #define HELP_LATENCY  "Time that one delivery attempt took."
 #define HELP_SUPPRESS "Alerts withheld from a notification, by what muted them."
 
-#define ROWS_COMMON                                                                                                     \
-    METRIC(COUNTER, struct notify_stats, suppressed_silence, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=silence"), \
-    METRIC(COUNTER, struct notify_stats, suppressed_inhibition, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=inhibition"), \
-    METRIC(COUNTER, struct notify_stats, suppressed_mute_time, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=mute_time_interval"), \
-    METRIC(COUNTER, struct notify_stats, suppressed_active_time, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=active_time_interval"), \
-    METRIC(GAUGE, struct notify_stats, receivers, "alertmanager_receivers", "Receivers in the active configuration."),                       \
-    METRIC(GAUGE, struct notify_stats, integrations, "alertmanager_integrations", "Integrations of the receivers in the active configuration."),              \
-    METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight", "Delivery attempts that have started and have no result yet."), \
-    METRIC(COUNTER, struct notify_stats, spared, "tocsin_notification_attempts_spared_total", "Delivery attempts skipped by the circuit breaker after consecutive failures of an integration."), \
-    METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total", "Send lease messages sent to peers."),         \
-    METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total", "Send lease messages from peers that carried new information."), \
-    METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total", "Delivery attempts postponed because a peer held the send lease."), \
-    METRIC(COUNTER, struct notify_stats, repeats_acknowledged, "tocsin_notification_repeats_skipped_total", "Number of times a due repeat was not sent because all firing alerts of the group were acknowledged."), \
-    METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total", "Delivery attempts started after a request for the send lease timed out.")
+#define ROWS_COMMON                                                                                \
+    METRIC(COUNTER, struct notify_stats, suppressed_silence,                                       \
+           "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=silence"),        \
+        METRIC(COUNTER, struct notify_stats, suppressed_inhibition,                                \
+               "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=inhibition"), \
+        METRIC(COUNTER, struct notify_stats, suppressed_mute_time,                                 \
+               "alertmanager_notifications_suppressed_total", HELP_SUPPRESS,                       \
+               "reason=mute_time_interval"),                                                       \
+        METRIC(COUNTER, struct notify_stats, suppressed_active_time,                               \
+               "alertmanager_notifications_suppressed_total", HELP_SUPPRESS,                       \
+               "reason=active_time_interval"),                                                     \
+        METRIC(GAUGE, struct notify_stats, receivers, "alertmanager_receivers",                    \
+               "Receivers in the active configuration."),                                          \
+        METRIC(GAUGE, struct notify_stats, integrations, "alertmanager_integrations",              \
+               "Integrations of the receivers in the active configuration."),                      \
+        METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight",    \
+               "Delivery attempts that have started and have no result yet."),                     \
+        METRIC(COUNTER, struct notify_stats, spared, "tocsin_notification_attempts_spared_total",  \
+               "Delivery attempts skipped by the circuit breaker after consecutive failures of "   \
+               "an integration."),                                                                 \
+        METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total",              \
+               "Send lease messages sent to peers."),                                              \
+        METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total",            \
+               "Send lease messages from peers that carried new information."),                    \
+        METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total",          \
+               "Delivery attempts postponed because a peer held the send lease."),                 \
+        METRIC(COUNTER, struct notify_stats, repeats_acknowledged,                                 \
+               "tocsin_notification_repeats_skipped_total",                                        \
+               "Number of times a due repeat was not sent because all firing alerts of the group " \
+               "were acknowledged."),                                                              \
+        METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total",  \
+               "Delivery attempts started after a request for the send lease timed out.")
 
-#define ROWS(labels, failed_labels)                                                                                     \
-    METRIC_VEC(COUNTER, struct notify_stats, notifications, "alertmanager_notifications_total", HELP_TOTAL, labels),    \
-    METRIC_VEC(COUNTER, struct notify_stats, failed, "alertmanager_notifications_failed_total", HELP_FAILED, failed_labels), \
-    METRIC_VEC(COUNTER, struct notify_stats, requests, "alertmanager_notification_requests_total", HELP_REQUESTS, labels), \
-    METRIC_VEC(COUNTER, struct notify_stats, requests_failed, "alertmanager_notification_requests_failed_total", HELP_REQ_FAIL, labels), \
-    METRIC_HIST_VEC(struct notify_stats, latency, "alertmanager_notification_latency_seconds", HELP_LATENCY, labels, latency_bounds)
+#define ROWS(labels, failed_labels)                                                                \
+    METRIC_VEC(COUNTER, struct notify_stats, notifications, "alertmanager_notifications_total",    \
+               HELP_TOTAL, labels),                                                                \
+        METRIC_VEC(COUNTER, struct notify_stats, failed,                                           \
+                   "alertmanager_notifications_failed_total", HELP_FAILED, failed_labels),         \
+        METRIC_VEC(COUNTER, struct notify_stats, requests,                                         \
+                   "alertmanager_notification_requests_total", HELP_REQUESTS, labels),             \
+        METRIC_VEC(COUNTER, struct notify_stats, requests_failed,                                  \
+                   "alertmanager_notification_requests_failed_total", HELP_REQ_FAIL, labels),      \
+        METRIC_HIST_VEC(struct notify_stats, latency, "alertmanager_notification_latency_seconds", \
+                        HELP_LATENCY, labels, latency_bounds)
 
-const struct metric_desc notify_metrics[] = { ROWS("integration", "integration,reason"), ROWS_COMMON };
+const struct metric_desc notify_metrics[] = { ROWS("integration", "integration,reason"),
+                                              ROWS_COMMON };
 const size_t notify_metrics_count = ARRAY_LEN(notify_metrics);
 const struct metric_desc notify_metrics_named[] = {
     ROWS("integration,receiver_name", "integration,receiver_name,reason"),
@@ -55,10 +82,13 @@ static const struct str reasons[SEND_REASONS] = {
 };
 
 /* Label values are integration and receiver: a vector takes as many as it has labels. The reason follows the last of them. */
-static struct counter *failures(struct notifier *nt, struct str name, struct str receiver, size_t reason)
+static struct counter *failures(struct notifier *nt, struct str name, struct str receiver,
+                                size_t reason)
 {
     ASSERT(reason < SEND_REASONS);
-    const struct str v[] = { name, nt->options.receiver_names_in_metrics ? receiver : reasons[reason], reasons[reason] };
+    const struct str v[] = { name,
+                             nt->options.receiver_names_in_metrics ? receiver : reasons[reason],
+                             reasons[reason] };
     return metric_vec_counter(nt->stats.failed, v);
 }
 

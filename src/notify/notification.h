@@ -36,22 +36,24 @@ struct notification_alert {
 
 struct notification {
     atomic_uint refs;
-    atomic_bool begun;  /* the sender has taken it out of its line: the one thing that changes */
-    struct arena arena; /* owns all texts below */
-    struct str receiver;  /* plain name */
+    atomic_bool begun;   /* the sender has taken it out of its line: the one thing that changes */
+    struct arena arena;  /* owns all texts below */
+    struct str receiver; /* plain name */
     struct str group_key;
     struct labels group_labels;
-    struct labels route_labels; /* raw templates; the sender renders them */
+    struct labels route_labels;              /* raw templates; the sender renders them */
     const struct notification_alert *alerts; /* in flush order */
     size_t alerts_count;
     enum notify_reason reason;
     struct str external_url;
-    struct wire_time now; /* the tick */
+    struct wire_time now;           /* the tick */
     const struct nflog_value *data; /* of the nflog entry, or empty */
     size_t data_count;
 };
-struct notification *notification_new(void); /* empty, one reference; the maker fills it before sharing */
+struct notification *notification_new(
+    void); /* empty, one reference; the maker fills it before sharing */
 struct notification *notification_retain(struct notification *n);
-void notification_release(struct notification *n); /* the last one releases the alerts and the arena */
+void notification_release(
+    struct notification *n); /* the last one releases the alerts and the arena */
 
 #endif

@@ -15,8 +15,10 @@
 
 /* Most flushes are of one alert or two, and 20,000 may be under way. */
 static const size_t FLUSH_BLOCK_BYTES = 304;
-static const int64_t BACK_MS = 500; /* a lender that is new, or was paused, looks round for so long */
-static const double BACKOFF_FIRST_MS = 500, BACKOFF_FACTOR = 1.5, BACKOFF_MAX_MS = 60000, BACKOFF_JITTER = 0.5;
+static const int64_t BACK_MS =
+    500; /* a lender that is new, or was paused, looks round for so long */
+static const double BACKOFF_FIRST_MS = 500, BACKOFF_FACTOR = 1.5, BACKOFF_MAX_MS = 60000,
+                    BACKOFF_JITTER = 0.5;
 
 /* ---- Out ---- */
 
@@ -47,21 +49,23 @@ struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_
     return e;
 }
 
-static void list_alerts(struct notify_notice *notice, struct arena *a, const struct notification *n, uint64_t alerts_max)
+static void list_alerts(struct notify_notice *notice, struct arena *a, const struct notification *n,
+                        uint64_t alerts_max)
 {
     size_t sent = alerts_max && alerts_max < n->alerts_count ? (size_t)alerts_max : n->alerts_count;
     notice->cut = n->alerts_count - sent;
     for (size_t i = 0; i < sent; i++)
         notice->resolved += n->alerts[i].resolved;
-    notice->listed_count = n->alerts_count < NOTIFY_LISTED_MAX ? n->alerts_count : NOTIFY_LISTED_MAX;
+    notice->listed_count =
+        n->alerts_count < NOTIFY_LISTED_MAX ? n->alerts_count : NOTIFY_LISTED_MAX;
     struct notify_listed *v = arena_alloc_array(a, notice->listed_count, sizeof *v);
     for (size_t i = 0; i < notice->listed_count; i++)
         v[i] = (struct notify_listed){ n->alerts[i].alert->fp, n->alerts[i].resolved };
     notice->listed = v;
 }
 
-void notify_notice(struct notify_out *out, enum notify_notice_kind kind, const struct notify_flush *f,
-                   const struct run *r, struct str err)
+void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
+                   const struct notify_flush *f, const struct run *r, struct str err)
 {
     struct notify_effect *e = notify_out_add(out, NOTIFY_NOTICE);
     e->notice = (struct notify_notice){
@@ -74,7 +78,8 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind, const s
     };
     if (!r)
         return;
-    e->notice.integration = arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
+    e->notice.integration =
+        arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
     e->notice.attempts = r->attempts;
     e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* without those that are muted */
     if (r->n)
@@ -236,7 +241,8 @@ void notifier_free(struct notifier *nt)
     timer_heap_deinit(&nt->flush_timers);
     arena_deinit(&nt->scratch);
     buf_deinit(&nt->text);
-    metric_stats_deinit(notify_metrics, notify_metrics_count, &nt->stats); /* both tables have the same fields */
+    metric_stats_deinit(notify_metrics, notify_metrics_count,
+                        &nt->stats); /* both tables have the same fields */
     mem_free(nt);
 }
 
@@ -291,8 +297,9 @@ static void run_closed(struct stage_call *c, struct notify_flush *f)
     for (size_t i = 0; i < f->runs_count; i++)
         all_ok = all_ok && f->runs[i].ok;
     if (!all_ok)
-        notify_notice(c->out, f->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED, f, NULL,
-                      buf_view(&f->errors));
+        notify_notice(c->out,
+                      f->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED, f,
+                      NULL, buf_view(&f->errors));
     flush_over(f, all_ok);
 }
 
@@ -312,14 +319,17 @@ static void run_over(struct stage_call *c, struct run *r, bool ok)
 /* The context has ended before the run did. */
 static void run_cancelled(struct stage_call *c, struct run *r)
 {
-    const enum send_reason reason = r->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
-    const char *context = reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
+    const enum send_reason reason =
+        r->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
+    const char *context =
+        reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
     struct str last = r->last_error.n ? buf_view(&r->last_error) : str_c(context);
     if (r->counted) {
         flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
-                    STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
-                    (unsigned)r->attempts + 1, STR_ARG(last));
-        if (reason == SEND_REASON_DEADLINE && !r->last_error.n) /* a receiver that hangs: no retry has told of it */
+                    STR_ARG(r->flush->receiver->name), r->integration->name,
+                    (unsigned)r->integration->idx, (unsigned)r->attempts + 1, STR_ARG(last));
+        if (reason == SEND_REASON_DEADLINE &&
+            !r->last_error.n) /* a receiver that hangs: no retry has told of it */
             notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, STR("no answer in time"));
         notify_count_failed(c->nt, r, r->last_error.n ? r->reason : reason);
     } else {
@@ -365,7 +375,7 @@ static void run_step(struct stage_call *c, struct run *r)
     }
     enum stage_result res;
     while ((res = notify_stages[r->stage].run(c, r)) == STAGE_PASS)
-        r->stage++; /* the last one never passes */
+        r->stage++;                                         /* the last one never passes */
     ASSERT(res != STAGE_WAIT || timer_is_armed(&r->timer)); /* E1 */
     if (res == STAGE_MORE)
         notify_work_push(&c->nt->runs, &r->work);
@@ -387,7 +397,8 @@ static void make_runs(struct notify_flush *f)
         r->stage = f->stage;
         r->hashes = &f->hashes;
         r->backoff_ms = BACKOFF_FIRST_MS;
-        struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name), r->integration->idx };
+        struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name),
+                                           r->integration->idx };
         buf_reset(&nt->text);
         nflog_key_write(&nt->text, f->group_key, &receiver);
         r->key = arena_str(&f->arena, buf_view(&nt->text));
@@ -430,7 +441,8 @@ static void flush_step(struct stage_call *c, struct notify_flush *f)
 
 /* ---- Flushes ---- */
 
-struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now, const struct notify_flush_spec *spec,
+struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
+                                    const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count)
 {
     ASSERT(spec->receiver < spec->receivers->n);
@@ -561,7 +573,8 @@ static bool members_same(const struct claim_members *a, const struct claim_membe
     if (a->n != b->n || a->self != b->self)
         return false;
     for (size_t i = 0; i < a->n; i++)
-        if (a->v[i].claims != b->v[i].claims || a->v[i].absent != b->v[i].absent || !str_eq(a->v[i].name, b->v[i].name))
+        if (a->v[i].claims != b->v[i].claims || a->v[i].absent != b->v[i].absent ||
+            !str_eq(a->v[i].name, b->v[i].name))
             return false;
     return true;
 }
@@ -601,7 +614,8 @@ static bool lender_is_absent(const struct notifier *nt)
     return nt->lender < nt->members.n && nt->members.v[nt->lender].absent;
 }
 
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members, bool settled)
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members,
+                        bool settled)
 {
     if (settled == nt->settled && members_same(&nt->members, members))
         return;
@@ -625,7 +639,8 @@ void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_mem
     if (nt->lender != lender || nt->members.n != n)
         ask_anew(nt, now);
     else if (lender_is_absent(nt) != absent)
-        nt->lender_silent = false; /* it may be trying all the same: worth one more wait for its answer */
+        nt->lender_silent =
+            false; /* it may be trying all the same: worth one more wait for its answer */
     wake_all(nt);
 }
 
@@ -713,15 +728,18 @@ static void result_retry(struct stage_call *c, struct run *r, const struct notif
 static void result_fail(struct stage_call *c, struct run *r, const struct notify_result *res)
 {
     ASSERT(!r->outage); /* it left the list when it tried */
-    if (!r->flush->abandoned && mono_before(r->attempt_at, notify_turn_planned(r))) { /* U5 of turns.c */
+    if (!r->flush->abandoned &&
+        mono_before(r->attempt_at, notify_turn_planned(r))) { /* U5 of turns.c */
         r->tries++;
         r->next_at = notify_turn_planned(r);
         try_again(c, r, res);
         return;
     }
-    flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
-                STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
-                (unsigned)r->attempts, STR_ARG(res->error));
+    flush_error(
+        r->flush,
+        "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
+        STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
+        (unsigned)r->attempts, STR_ARG(res->error));
     notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, res->error);
     notify_count_failed(c->nt, r, res->reason);
     run_over(c, r, false);
@@ -737,18 +755,25 @@ static void tell_event(struct notifier *nt, struct wire_time wall, const struct 
             muted[n++] = f->alerts[i].slot->value->nflog_hash;
     ASSERT(n + f->left == f->alerts_count);
     const struct event_told told = {
-        .group = { f->group_key, f->receiver->name, f->group_labels, f->matchers }, .n = r->n,
-        .firing = r->hashes->log_firing, .firing_count = r->hashes->log_firing_count,
-        .resolved = r->hashes->log_resolved, .resolved_count = r->hashes->resolved_count, .muted = muted, .muted_count = n,
-        .repeat_interval_ms = f->repeat_interval_ms, .flush = (uint64_t)wire_time_to_ms(f->tick),
-        .integration = r->integration->name, .index = r->integration->idx,
+        .group = { f->group_key, f->receiver->name, f->group_labels, f->matchers },
+        .n = r->n,
+        .firing = r->hashes->log_firing,
+        .firing_count = r->hashes->log_firing_count,
+        .resolved = r->hashes->log_resolved,
+        .resolved_count = r->hashes->resolved_count,
+        .muted = muted,
+        .muted_count = n,
+        .repeat_interval_ms = f->repeat_interval_ms,
+        .flush = (uint64_t)wire_time_to_ms(f->tick),
+        .integration = r->integration->name,
+        .index = r->integration->idx,
     };
     events_notification(nt->options.events, wall, &told);
     mem_free(muted);
 }
 
-void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, const struct notify_result *res,
-                     struct notify_out *out)
+void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
+                     const struct notify_result *res, struct notify_out *out)
 {
     struct run *r = map64_remove(&nt->by_attempt, res->attempt);
     if (!r)
@@ -764,7 +789,8 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, co
     if (res->verdict == SEND_DONE) {
         r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
         r->data_count = res->data_count;
-        notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush, r, res->error);
+        notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush,
+                      r, res->error);
         out->v[out->n - 1].notice.seconds = res->seconds;
         if (nt->options.events)
             tell_event(nt, wall, r);
@@ -798,7 +824,8 @@ static void work_off(struct stage_call *c, struct work_queue *q)
     }
 }
 
-void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget, struct notify_out *out)
+void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
+                   struct notify_out *out)
 {
     struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
     struct timer_entry *t;
@@ -808,7 +835,8 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
         notify_work_push(&nt->runs, &container_of(t, struct run, timer)->work);
     while ((t = timer_pop(&nt->flush_timers, now)) != NULL)
         notify_work_push(&nt->flushes, &container_of(t, struct notify_flush, timer)->work);
-    work_off(&c, &nt->runs); /* what is nearly through goes first, so that little is held in between */
+    work_off(&c,
+             &nt->runs); /* what is nearly through goes first, so that little is held in between */
     work_off(&c, &nt->flushes);
     work_off(&c, &nt->runs);
 }
@@ -822,5 +850,6 @@ mono_ms notifier_deadline(const struct notifier *nt)
 {
     if (nt->runs.first || nt->flushes.first)
         return (mono_ms){ 0 };
-    return mono_min(timer_next(&nt->overdue_timers), mono_min(timer_next(&nt->run_timers), timer_next(&nt->flush_timers)));
+    return mono_min(timer_next(&nt->overdue_timers),
+                    mono_min(timer_next(&nt->run_timers), timer_next(&nt->flush_timers)));
 }

@@ -27,11 +27,13 @@
 #define READY_MAX     32 /* of an integration; enough to fill what the client starts in a turn */
 #define STEPS_MAX     64
 #define RENDERERS_MAX 8
-#define ANSWER_MS     1000 /* for a request that leaves at the flush's end: unanswered, it would be sent again by the next */
+#define ANSWER_MS                                                                                  \
+    1000 /* for a request that leaves at the flush's end: unanswered, it would be sent again by the next */
 
 static struct metric_vec *template_errors;
 METRIC_OF_PROCESS(COUNTER, template_errors, "tocsin_notification_template_errors_total",
-                  "Number of notification attempts in which a template failed to render.", .vec_labels = "integration");
+                  "Number of notification attempts in which a template failed to render.",
+                  .vec_labels = "integration");
 
 /* What an attempt needs from begin() on, in its arena. */
 struct work {
@@ -51,7 +53,8 @@ struct running {
     struct arena arena;
     struct stopwatch watch;
     struct work *work; /* NULL while it stands in line */
-    struct line *line; /* that it stands in, or is made ready from; NULL once its first request has a slot */
+    struct line *
+        line; /* that it stands in, or is made ready from; NULL once its first request has a slot */
     struct running *prev, *next; /* in line */
 };
 
@@ -76,9 +79,9 @@ struct notify_io {
     struct http_client *http;
     struct dns *dns;
     struct smtp_client *smtp;
-    struct map64 running; /* by attempt id */
-    struct map64 lines;   /* by the address of the integration's configuration */
-    size_t standing;      /* in all lines */
+    struct map64 running;   /* by attempt id */
+    struct map64 lines;     /* by the address of the integration's configuration */
+    size_t standing;        /* in all lines */
     struct running *spares; /* over, with the first block of their arenas; linked by next */
     size_t spares_count;
     struct cached_renderer renderers[RENDERERS_MAX];
@@ -103,7 +106,8 @@ static struct template_renderer *renderer_for(struct notify_io *io, const struct
     }
     if (oldest->renderer)
         template_renderer_free(oldest->renderer);
-    *oldest = (struct cached_renderer){ env->templates, template_renderer_new(env->templates), ++io->clock };
+    *oldest = (struct cached_renderer){ env->templates, template_renderer_new(env->templates),
+                                        ++io->clock };
     return oldest->renderer;
 }
 
@@ -142,7 +146,8 @@ static void running_free(struct running *r)
 static void route_label_failed(void *arg, struct str name, const struct err *err)
 {
     struct running *r = arg;
-    send_record_template_error(&r->work->at, arena_printf(&r->arena, "route label %.*s", STR_ARG(name)), err);
+    send_record_template_error(&r->work->at,
+                               arena_printf(&r->arena, "route label %.*s", STR_ARG(name)), err);
 }
 
 static struct counter *template_errors_of(const char *integration)
@@ -161,18 +166,21 @@ static struct str report_template_error(struct running *r, struct str error)
         return error;
 
     struct str cause = r->work->at.template_error, field = r->work->at.template_error_field;
-    struct str text = arena_printf(&r->arena, "%.*s%s%.*s", STR_ARG(field), field.n ? ": " : "", STR_ARG(cause));
+    struct str text =
+        arena_printf(&r->arena, "%.*s%s%.*s", STR_ARG(field), field.n ? ": " : "", STR_ARG(cause));
     const struct notify_integration *integration = r->a.integration;
     counter_add_shared(template_errors_of(integration->name), 1);
     log_error("Failed to render notification template", LOG_STR("receiver", r->a.n->receiver),
-              LOG_STR("integration", arena_printf(&r->arena, "%s[%u]", integration->name, integration->idx)),
+              LOG_STR("integration",
+                      arena_printf(&r->arena, "%s[%u]", integration->name, integration->idx)),
               LOG_STR("aggrGroup", r->a.n->group_key), LOG_STR("err", text));
 
     if (error.n == 0)
         return arena_printf(&r->arena, "with a template error: %.*s", STR_ARG(text));
     if (str_contains(error, cause))
         return error;
-    return arena_printf(&r->arena, "%.*s; the notification had a template error: %.*s", STR_ARG(error), STR_ARG(text));
+    return arena_printf(&r->arena, "%.*s; the notification had a template error: %.*s",
+                        STR_ARG(error), STR_ARG(text));
 }
 
 static void answer(struct running *r, enum send_verdict verdict, const struct send_error *why)
@@ -210,8 +218,10 @@ static void http_done(void *arg, const struct http_result *res)
     struct running *r = arg;
     struct send_response *out = ARENA_NEW(&r->arena, struct send_response);
     r->work->in_call = false;
-    *out = (struct send_response){ .arrived = res->arrived && res->err.code == ERR_NONE, .status = res->status,
-                                   .err = res->err, .timed_out = res->timed_out && r->work->own_timeout };
+    *out = (struct send_response){ .arrived = res->arrived && res->err.code == ERR_NONE,
+                                   .status = res->status,
+                                   .err = res->err,
+                                   .timed_out = res->timed_out && r->work->own_timeout };
     if (res->head_status / 100 == 2 && !r->work->at.row->reads_success)
         *out = (struct send_response){ .arrived = true, .status = res->head_status };
     out->body = arena_str(&r->arena, res->body);
@@ -229,7 +239,9 @@ static void smtp_done(void *arg, const struct smtp_result *res)
     struct running *r = arg;
     struct send_response *out = ARENA_NEW(&r->arena, struct send_response);
     r->work->in_call = false;
-    *out = (struct send_response){ .arrived = res->delivered, .smtp_retry = res->retry, .err = res->err };
+    *out = (struct send_response){ .arrived = res->delivered,
+                                   .smtp_retry = res->retry,
+                                   .err = res->err };
     advance(r, out);
 }
 
@@ -253,18 +265,27 @@ static void perform(struct running *r)
     w->requests++;
     w->in_call = true;
     if (q->smtp) {
-        w->smtp = (struct smtp_call){ .job = q->smtp, .timeout_ms = left, .done = smtp_done, .arg = r };
+        w->smtp =
+            (struct smtp_call){ .job = q->smtp, .timeout_ms = left, .done = smtp_done, .arg = r };
         smtp_client_send(r->io->smtp, &w->smtp);
         leave_line(r);
         return;
     }
     w->own_timeout = q->timeout_ms > 0 && (left == 0 || q->timeout_ms < left);
-    w->http = (struct http_call){ .method = q->method, .url = q->url, .headers = q->headers,
-                                  .headers_count = q->headers_count, .body = q->body, .config = q->http,
+    w->http = (struct http_call){ .method = q->method,
+                                  .url = q->url,
+                                  .headers = q->headers,
+                                  .headers_count = q->headers_count,
+                                  .body = q->body,
+                                  .config = q->http,
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
                                   .answer_ms = w->own_timeout ? 0 : ANSWER_MS,
-                                  .response_bytes_max = SEND_RESPONSE_BYTES_MAX, .secret_url = q->secret_url,
-                                  .secrets = { q->secrets[0], q->secrets[1] }, .started = has_slot, .done = http_done, .arg = r };
+                                  .response_bytes_max = SEND_RESPONSE_BYTES_MAX,
+                                  .secret_url = q->secret_url,
+                                  .secrets = { q->secrets[0], q->secrets[1] },
+                                  .started = has_slot,
+                                  .done = http_done,
+                                  .arg = r };
     http_client_send(r->io->http, &w->http);
 }
 
@@ -300,16 +321,21 @@ static void begin(struct running *r)
     r->work = w;
     r->watch = stopwatch_start();
     atomic_store_explicit(&a->n->begun, true, memory_order_relaxed);
-    w->at = (struct send_attempt){ .env = io->o.env(a->receivers), .row = a->integration->row,
-                                   .config = a->integration->config, .n = a->n, .cache = io->cache, .arena = &r->arena };
+    w->at = (struct send_attempt){ .env = io->o.env(a->receivers),
+                                   .row = a->integration->row,
+                                   .config = a->integration->config,
+                                   .n = a->n,
+                                   .cache = io->cache,
+                                   .arena = &r->arena };
     w->at.data_count = a->n->data_count;
     w->at.data = arena_alloc_array(&r->arena, a->n->data_count, sizeof *w->at.data);
     if (a->n->data_count)
         memcpy(w->at.data, a->n->data, a->n->data_count * sizeof *w->at.data);
     w->at.renderer = renderer_for(io, w->at.env);
-    w->at.route_labels = a->n->route_labels.n ? render_route_labels(w->at.renderer, &r->arena, a->n, w->at.env->zone,
-                                                                    route_label_failed, r)
-                                              : (struct labels){ 0 };
+    w->at.route_labels = a->n->route_labels.n
+                             ? render_route_labels(w->at.renderer, &r->arena, a->n, w->at.env->zone,
+                                                   route_label_failed, r)
+                             : (struct labels){ 0 };
     advance(r, NULL);
 }
 
@@ -432,11 +458,13 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
 {
     struct notify_io *io = MEM_NEW(struct notify_io);
     io->o = *options;
-    io->http = http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent });
+    io->http =
+        http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent });
     io->dns = dns_new(l);
     io->smtp = smtp_client_new(l, io->dns);
     io->cache = send_cache_new();
-    for (size_t i = 0; i < RECEIVER_KINDS; i++) /* Series that start at zero let increase() see the first error. */
+    for (size_t i = 0; i < RECEIVER_KINDS;
+         i++) /* Series that start at zero let increase() see the first error. */
         (void)template_errors_of(receiver_rows[i]->name);
     return io;
 }

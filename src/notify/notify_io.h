@@ -24,8 +24,11 @@ void notify_io_free(struct notify_io *io); /* what is in flight is answered as c
 struct http_client;
 struct http_client *notify_io_client(struct notify_io *io); /* for its metrics */
 
-void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a); /* takes its references over */
-void notify_io_cancel(struct notify_io *io, uint64_t attempt);               /* fine if it is over */
-void notify_io_withdraw(struct notify_io *io, uint64_t attempt);             /* the same, but an HTTP request that has left gets its answer */
+void notify_io_attempt(struct notify_io *io,
+                       const struct notify_attempt *a);        /* takes its references over */
+void notify_io_cancel(struct notify_io *io, uint64_t attempt); /* fine if it is over */
+void notify_io_withdraw(
+    struct notify_io *io,
+    uint64_t attempt); /* the same, but an HTTP request that has left gets its answer */
 
 #endif

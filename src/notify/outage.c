@@ -21,14 +21,16 @@ enum { OUTAGE_FAILURES = 16, PROBE_GAP_MS = 50, FRESH_TRIES = 3, WOKEN_PER_SUCCE
 struct outage {
     uint32_t failures; /* in a row */
     mono_ms probe_at, fresh_probe_at;
-    struct buf error;  /* of the last failure */
+    struct buf error; /* of the last failure */
     enum send_reason reason;
     struct run *first, *last; /* who backs off, the longest first */
 };
 
 static uint64_t key_of(const struct run *r)
 {
-    ASSERT(!r->flush->abandoned); /* entries end with the configuration, whose addresses are used again */
+    ASSERT(
+        !r->flush
+             ->abandoned); /* entries end with the configuration, whose addresses are used again */
     return (uint64_t)(uintptr_t)r->integration;
 }
 
@@ -51,7 +53,8 @@ bool notify_outage_admits(struct notifier *nt, mono_ms now, const struct run *r)
     return true;
 }
 
-void notify_outage_failed(struct notifier *nt, const struct run *r, enum send_reason reason, struct str error)
+void notify_outage_failed(struct notifier *nt, const struct run *r, enum send_reason reason,
+                          struct str error)
 {
     struct outage *o = map64_get(&nt->outages, key_of(r));
     if (!o) {

@@ -38,11 +38,11 @@
 
 struct notify_integration {
     const struct receiver_row *row;
-    const void *config;    /* the row's struct */
-    const char *name;      /* row->name: "webhook" */
-    uint32_t idx;          /* within the receiver's list of this kind */
+    const void *config; /* the row's struct */
+    const char *name;   /* row->name: "webhook" */
+    uint32_t idx;       /* within the receiver's list of this kind */
     bool send_resolved;
-    uint64_t alerts_max;   /* of a message; 0: all */
+    uint64_t alerts_max; /* of a message; 0: all */
 };
 struct notify_receiver {
     struct str name;
@@ -80,22 +80,23 @@ struct notify_attempt {
     const struct notify_receiver *receiver;
     const struct notify_integration *integration;
     mono_ms deadline;
-    mono_ms begin_by; /* one that still stands in line then is given back unsent: its turn among the replicas ends; 0: none */
+    mono_ms
+        begin_by; /* one that still stands in line then is given back unsent: its turn among the replicas ends; 0: none */
     uint32_t number; /* from 1, within this flush */
 };
 enum notify_notice_kind {
-    NOTIFY_NOTICE_FLUSH_FAILED,    /* error "Notify for alerts failed": aggrGroup, num_alerts, err */
+    NOTIFY_NOTICE_FLUSH_FAILED, /* error "Notify for alerts failed": aggrGroup, num_alerts, err */
     NOTIFY_NOTICE_FLUSH_CANCELLED, /* debug, the same: a reload or the end */
-    NOTIFY_NOTICE_RETRY,           /* warn "Notify attempt failed, will retry later": receiver, integration, aggrGroup,
+    NOTIFY_NOTICE_RETRY, /* warn "Notify attempt failed, will retry later": receiver, integration, aggrGroup,
                                       attempts, err */
-    NOTIFY_NOTICE_REFUSED,         /* for the history; the log has it in the flush's error: receiver, integration, aggrGroup, err */
-    NOTIFY_NOTICE_RECOVERED,       /* info "Notify success": receiver, integration, aggrGroup, attempts, duration */
-    NOTIFY_NOTICE_SENT,            /* debug "Notify success" at the first attempt */
-    NOTIFY_NOTICE_FLUSHING,        /* debug "flushing": aggrGroup, num_alerts */
-    NOTIFY_NOTICE_HANGS,           /* warn: the receiver has not answered an attempt for much longer than usual; once for each
+    NOTIFY_NOTICE_REFUSED, /* for the history; the log has it in the flush's error: receiver, integration, aggrGroup, err */
+    NOTIFY_NOTICE_RECOVERED, /* info "Notify success": receiver, integration, aggrGroup, attempts, duration */
+    NOTIFY_NOTICE_SENT,     /* debug "Notify success" at the first attempt */
+    NOTIFY_NOTICE_FLUSHING, /* debug "flushing": aggrGroup, num_alerts */
+    NOTIFY_NOTICE_HANGS, /* warn: the receiver has not answered an attempt for much longer than usual; once for each
                                       integration until ... */
-    NOTIFY_NOTICE_ANSWERS_AGAIN,   /* info: ... it does: receiver, integration, aggrGroup */
-    NOTIFY_NOTICE_ALERT_REFUSED,   /* error "error on set alert": err */
+    NOTIFY_NOTICE_ANSWERS_AGAIN, /* info: ... it does: receiver, integration, aggrGroup */
+    NOTIFY_NOTICE_ALERT_REFUSED, /* error "error on set alert": err */
 };
 #define NOTIFY_LISTED_MAX 128
 struct notify_listed {
@@ -106,7 +107,7 @@ struct notify_notice {
     enum notify_notice_kind kind;
     struct str group_key, receiver, integration; /* integration as "webhook[0]" */
     size_t alerts;
-    size_t resolved, cut;               /* of them: sent as resolved; left out at the end, for alerts_max */
+    size_t resolved, cut; /* of them: sent as resolved; left out at the end, for alerts_max */
     const struct notify_listed *listed; /* the first of them, if a notification was made */
     size_t listed_count;
     uint32_t attempts;
@@ -114,14 +115,14 @@ struct notify_notice {
     struct str err;
 };
 enum notify_effect_kind {
-    NOTIFY_ATTEMPT, /* attempt */
-    NOTIFY_CANCEL,  /* attempt.id: nobody waits for it any more; it is still answered */
+    NOTIFY_ATTEMPT,  /* attempt */
+    NOTIFY_CANCEL,   /* attempt.id: nobody waits for it any more; it is still answered */
     NOTIFY_WITHDRAW, /* attempt.id: the same, unless its request has left */
-    NOTIFY_RECORD,  /* bytes: one record of the notification log with its length: journal, and the mesh under "nfl" */
+    NOTIFY_RECORD, /* bytes: one record of the notification log with its length: journal, and the mesh under "nfl" */
     NOTIFY_RECORD_AGAIN, /* bytes: a record that is in the log; the mesh only: somebody has missed it */
-    NOTIFY_CLAIM,   /* claim: to the members that take part or, if `to` has a name, to that one, under CLAIMS_MESH_KEY */
-    NOTIFY_HEAR,    /* hear: ask peers what was missed, and answer with DISPATCH_HEARD when they have told */
-    NOTIFY_NOTICE,  /* notice: to be logged */
+    NOTIFY_CLAIM, /* claim: to the members that take part or, if `to` has a name, to that one, under CLAIMS_MESH_KEY */
+    NOTIFY_HEAR, /* hear: ask peers what was missed, and answer with DISPATCH_HEARD when they have told */
+    NOTIFY_NOTICE, /* notice: to be logged */
 };
 struct notify_effect {
     enum notify_effect_kind kind;
@@ -141,17 +142,19 @@ struct notify_out {
 void notify_out_init(struct notify_out *out);
 void notify_out_reset(struct notify_out *out);
 void notify_out_deinit(struct notify_out *out);
-struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_kind kind); /* valid until the next */
+struct notify_effect *notify_out_add(struct notify_out *out,
+                                     enum notify_effect_kind kind); /* valid until the next */
 
 struct notify_result {
     uint64_t attempt;
     enum send_verdict verdict; /* SEND_DONE, SEND_RETRY, SEND_FAIL */
     enum send_reason reason;   /* of a failure */
-    struct str error;          /* Of a failure, in upstream's words. Of a success, its template error, if any. */
+    struct str
+        error; /* Of a failure, in upstream's words. Of a success, its template error, if any. */
     const struct nflog_value *data; /* of a success: into the log entry */
     size_t data_count;
-    double seconds;            /* how long it took */
-    uint32_t requests;         /* HTTP requests made in it; 0 counts as one */
+    double seconds;    /* how long it took */
+    uint32_t requests; /* HTTP requests made in it; 0 counts as one */
 };
 
 /* ---- The decision ---- */
@@ -176,16 +179,19 @@ enum notify_reason notify_decide(const struct notify_question *q);
 
 struct notify_stats {
     struct metric_vec *notifications, *failed, *requests, *requests_failed, *latency;
-    struct counter suppressed_silence, suppressed_inhibition, suppressed_mute_time, suppressed_active_time;
+    struct counter suppressed_silence, suppressed_inhibition, suppressed_mute_time,
+        suppressed_active_time;
     struct counter repeats_acknowledged;
     struct gauge receivers, integrations;
     struct counter claims_sent, claims_heard, claims_waited, claims_unanswered;
     struct gauge in_flight; /* attempts */
-    struct counter spared;  /* attempts that were not made because the integration failed time and again */
+    struct counter
+        spared; /* attempts that were not made because the integration failed time and again */
 };
 extern const struct metric_desc notify_metrics[]; /* without the receiver_name label */
 extern const size_t notify_metrics_count;
-extern const struct metric_desc notify_metrics_named[]; /* with it: feature receiver-name-in-metrics */
+extern const struct metric_desc
+    notify_metrics_named[]; /* with it: feature receiver-name-in-metrics */
 extern const size_t notify_metrics_named_count;
 
 struct notify_options {
@@ -194,8 +200,8 @@ struct notify_options {
     struct event_lines *events; /* what happens is written there; NULL: nowhere */
 };
 struct notifier;
-struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts, struct silencer *silencer,
-                              struct nflog *log, struct rng *rng);
+struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
+                              struct silencer *silencer, struct nflog *log, struct rng *rng);
 void notifier_free(struct notifier *nt); /* drops what is in flight */
 struct notify_stats *notifier_stats(struct notifier *nt);
 
@@ -209,7 +215,7 @@ struct notify_alert {
 /* What the group is told when the flush is over. */
 struct notify_flush;
 struct notify_flush_spec {
-    void *owner; /* the group; NULL once nobody waits for the end */
+    void *owner;                        /* the group; NULL once nobody waits for the end */
     struct notify_receivers *receivers; /* retained by the flush */
     size_t receiver;
     struct str group_key;
@@ -218,12 +224,13 @@ struct notify_flush_spec {
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;
     int64_t repeat_interval_ms, timeout_ms; /* timeout: max(group_interval, 10 s) */
-    struct wire_time tick;  /* the scheduled instant of the timer */
-    struct wire_time taken; /* when the alerts were looked at: now */
+    struct wire_time tick;                  /* the scheduled instant of the timer */
+    struct wire_time taken;                 /* when the alerts were looked at: now */
     struct inhibitor *inhibitor;
 };
 /* Starts a flush. Texts are copied; `alerts` (mem_alloc'd, references counted) is taken. */
-struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now, const struct notify_flush_spec *spec,
+struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
+                                    const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
 /* Nobody waits for this flush any more (reload, stop). Attempts in flight are left to end: a success is still
  * recorded, and the same key is not tried again meanwhile. */
@@ -238,12 +245,15 @@ void notifier_cancel_all(struct notifier *nt, struct notify_out *out);
 void notifier_paused(struct notifier *nt, mono_ms now);
 /* While held, nothing is decided or begun; afterwards what was seen of alerts and silences is looked at again. */
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold);
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members, bool settled);
-void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, const struct notify_result *r,
-                     struct notify_out *out);
-void notifier_hear_claim(struct notifier *nt, mono_ms now, const struct claim_message *m, struct notify_out *out);
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members,
+                        bool settled);
+void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
+                     const struct notify_result *r, struct notify_out *out);
+void notifier_hear_claim(struct notifier *nt, mono_ms now, const struct claim_message *m,
+                         struct notify_out *out);
 
-void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget, struct notify_out *out);
+void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
+                   struct notify_out *out);
 mono_ms notifier_deadline(const struct notifier *nt);
 /* When the next of those who wait for their turn, or to try again, looks at the log again; MONO_NEVER: nobody waits. */
 mono_ms notifier_next_turn(const struct notifier *nt);

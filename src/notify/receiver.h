@@ -21,8 +21,14 @@
 #include <stdint.h>
 
 enum send_reason { /* label values of alertmanager_notifications_failed_total */
-    SEND_REASON_OTHER, SEND_REASON_CLIENT, SEND_REASON_SERVER, SEND_REASON_CANCELED, SEND_REASON_DEADLINE,
-    SEND_REASON_AUTH, SEND_REASON_RATE_LIMITED, SEND_REASONS
+                   SEND_REASON_OTHER,
+                   SEND_REASON_CLIENT,
+                   SEND_REASON_SERVER,
+                   SEND_REASON_CANCELED,
+                   SEND_REASON_DEADLINE,
+                   SEND_REASON_AUTH,
+                   SEND_REASON_RATE_LIMITED,
+                   SEND_REASONS
 };
 
 enum send_verdict {
@@ -37,22 +43,23 @@ struct send_request {
     struct http_header headers[16];
     size_t headers_count;
     struct str body;
-    const struct http_client_config *http; /* credentials, TLS, proxies; NULL: none of them, nor the receiver's */
-    int64_t timeout_ms;                    /* 0: only the attempt's deadline */
-    struct str secrets[2];                 /* that are sent in the body, or in a header other than Authorization */
-    bool secret_url;                       /* errors show <redacted> */
-    const struct smtp_job *smtp;           /* email only: instead of all the above */
+    const struct http_client_config
+        *http;             /* credentials, TLS, proxies; NULL: none of them, nor the receiver's */
+    int64_t timeout_ms;    /* 0: only the attempt's deadline */
+    struct str secrets[2]; /* that are sent in the body, or in a header other than Authorization */
+    bool secret_url;       /* errors show <redacted> */
+    const struct smtp_job *smtp; /* email only: instead of all the above */
 };
 
 struct send_response {
-    bool arrived;     /* false: no answer; err says why */
+    bool arrived; /* false: no answer; err says why */
     int status;
     const struct http_header *headers;
     size_t headers_count;
-    struct str body;  /* cut at SEND_RESPONSE_BYTES_MAX */
-    struct err err;   /* transport error as Go words it */
-    bool timed_out;   /* request.timeout_ms ran out */
-    bool smtp_retry;  /* a failed delivery of mail that another attempt may not have */
+    struct str body; /* cut at SEND_RESPONSE_BYTES_MAX */
+    struct err err;  /* transport error as Go words it */
+    bool timed_out;  /* request.timeout_ms ran out */
+    bool smtp_retry; /* a failed delivery of mail that another attempt may not have */
 };
 
 struct send_error {
@@ -67,9 +74,12 @@ struct zone;
 struct receiver_env { /* what all attempts of a configuration share */
     struct template_set *templates;
     struct str hostname, user_agent;
-    bool (*read_file)(struct str path, struct buf *out, struct err *err); /* *_file fields, at each attempt */
-    struct str (*environment)(const char *name); /* of the process, for cloud credentials; NULL: empty */
-    struct zone *(*zone)(void *arg, struct str name); /* template_hooks.zone, without arg; NULL: UTC only */
+    bool (*read_file)(struct str path, struct buf *out,
+                      struct err *err); /* *_file fields, at each attempt */
+    struct str (*environment)(
+        const char *name); /* of the process, for cloud credentials; NULL: empty */
+    struct zone *(*zone)(void *arg,
+                         struct str name); /* template_hooks.zone, without arg; NULL: UTC only */
 };
 
 struct send_attempt {
@@ -77,13 +87,14 @@ struct send_attempt {
     const struct receiver_row *row;
     const void *config; /* the row's config struct */
     const struct notification *n;
-    struct template_renderer *renderer; /* of env->templates, on the send thread: texts are compiled once */
-    struct labels route_labels;         /* rendered (notify_io.c does it once per attempt) */
-    struct send_cache *cache; /* rows' memory between attempts: tokens (send.h); may be NULL */
-    struct arena *arena; /* lives as long as the attempt */
-    struct wire_time now; /* wall clock of the attempt */
-    int state;            /* the row's own; 0 at first */
-    void *memory;         /* the row's own, in the arena */
+    struct template_renderer
+        *renderer;              /* of env->templates, on the send thread: texts are compiled once */
+    struct labels route_labels; /* rendered (notify_io.c does it once per attempt) */
+    struct send_cache *cache;   /* rows' memory between attempts: tokens (send.h); may be NULL */
+    struct arena *arena;        /* lives as long as the attempt */
+    struct wire_time now;       /* wall clock of the attempt */
+    int state;                  /* the row's own; 0 at first */
+    void *memory;               /* the row's own, in the arena */
     /* What goes into the nflog entry; starts as the notification's data. */
     struct nflog_value *data;
     size_t data_count;
@@ -95,21 +106,27 @@ struct receiver_defaults; /* receivers_config.h */
 struct receiver_row {
     struct bind_type bind; /* the table of its configuration; bind.size is that of the struct */
     const char *name;      /* "webhook": metrics, nflog, logs */
-    bool keeps_paths;      /* file names of its http_config are not taken to start at the configuration file */
-    bool reads_success;    /* it needs the body of a 2xx; for the others one that breaks off is a success */
+    bool
+        keeps_paths; /* file names of its http_config are not taken to start at the configuration file */
+    bool
+        reads_success; /* it needs the body of a 2xx; for the others one that breaks off is a success */
     /* Inherits and checks; `config` is the kind's struct. The arena is the configuration's. */
-    bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err);
-    void (*use)(void *config, struct arena *a); /* after that, if a route names the receiver; may be NULL */
-    enum send_verdict (*step)(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why);
+    bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err);
+    void (*use)(void *config,
+                struct arena *a); /* after that, if a route names the receiver; may be NULL */
+    enum send_verdict (*step)(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why);
     /* Files that are read once, when the configuration is put in force, and not at each attempt. NULL: there are none.
      * Nobody else has seen the config as yet. */
     bool (*load)(void *config, const struct receiver_env *env, struct arena *a, struct err *err);
-    uint64_t (*alerts_max)(const void *config); /* a message has only the first so many; 0, or NULL: all */
+    uint64_t (*alerts_max)(
+        const void *config); /* a message has only the first so many; 0, or NULL: all */
 };
 /* For load(): the file's text, trimmed, in the arena; errors get the prefix. "" for an empty path. */
-MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path,
-                                     const char *prefix, struct str *out, struct err *err);
+MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *a,
+                                     struct str path, const char *prefix, struct str *out,
+                                     struct err *err);
 
 #define SEND_RESPONSE_BYTES_MAX (64 * 1024)
 

@@ -15,7 +15,8 @@ static bool smarthost_read(struct binding *b, struct str text, void *out, struct
         return true;
     if (!host_port_split(text, &h->host, &h->port, &why))
         return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(text), why);
-    return h->port.n || err_set(err, ERR_INVALID, "address %s: port cannot be empty", bind_quote(text).text);
+    return h->port.n ||
+           err_set(err, ERR_INVALID, "address %s: port cannot be empty", bind_quote(text).text);
 }
 
 static void smarthost_emit(struct yaml_emitter *e, const void *value)
@@ -45,7 +46,8 @@ const struct bind_scalar smtp_smarthost_scalar = {
 #define GLOBAL(kind_, field_, ...) kind_(struct receiver_defaults, field_, #field_, __VA_ARGS__)
 
 static const struct bind defaults_fields[] = {
-    GLOBAL(BIND_POINTER, http_config, "HTTP client settings of receivers that have none of their own.",
+    GLOBAL(BIND_POINTER, http_config,
+           "HTTP client settings of receivers that have none of their own.",
            &http_client_config_bind, .afresh = true),
     GLOBAL(BIND_SCALAR, jira_api_url, "API of Jira.", &http_url_scalar),
     GLOBAL(BIND_STR, smtp_from, "Sender of mails."),
@@ -57,11 +59,13 @@ static const struct bind defaults_fields[] = {
     GLOBAL(BIND_SECRET, smtp_auth_secret, "Secret of CRAM-MD5."),
     GLOBAL(BIND_STR, smtp_auth_secret_file, "File of the secret."),
     GLOBAL(BIND_STR, smtp_auth_identity, "Identity of PLAIN."),
-    GLOBAL(BIND_BOOL, smtp_require_tls, "Refuse servers that do not offer STARTTLS.", .fallback = "true",
+    GLOBAL(BIND_BOOL, smtp_require_tls, "Refuse servers that do not offer STARTTLS.",
+           .fallback = "true", .always = true),
+    GLOBAL(BIND_OBJECT, smtp_tls_config,
+           "TLS settings of mail servers; relative paths are not resolved.", &http_tls_config_bind,
            .always = true),
-    GLOBAL(BIND_OBJECT, smtp_tls_config, "TLS settings of mail servers; relative paths are not resolved.",
-           &http_tls_config_bind, .always = true),
-    GLOBAL(BIND_TRISTATE, smtp_force_implicit_tls, "TLS from the first byte; if absent: on port 465."),
+    GLOBAL(BIND_TRISTATE, smtp_force_implicit_tls,
+           "TLS from the first byte; if absent: on port 465."),
     GLOBAL(BIND_SCALAR, slack_api_url, "Slack webhook.", &http_secret_url_scalar),
     GLOBAL(BIND_STR, slack_api_url_file, "File of the Slack webhook's URL."),
     GLOBAL(BIND_SECRET, slack_app_token, "Token of a Slack app."),
@@ -102,9 +106,11 @@ static const struct bind defaults_fields[] = {
 const struct bind_type receiver_defaults_bind =
     BIND_TYPE("config.plain", struct receiver_defaults, defaults_fields);
 
-bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err)
+bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name,
+                   struct err *err)
 {
-    if (a.n == 0 || b.n == 0 || str_eq(a, STR(BIND_SECRET_TEXT))) /* a status page shows both where one was inherited */
+    if (a.n == 0 || b.n == 0 ||
+        str_eq(a, STR(BIND_SECRET_TEXT))) /* a status page shows both where one was inherited */
         return true;
     return err_set(err, ERR_INVALID, "at most one of %s & %s must be configured", a_name, b_name);
 }
@@ -115,7 +121,8 @@ static bool check_slack_defaults(const struct receiver_defaults *d, struct err *
 {
     bool token = d->slack_app_token.n || d->slack_app_token_file.n;
     bool url = d->slack_api_url.n || d->slack_api_url_file.n;
-    bool hidden = str_eq(d->slack_api_url, STR(BIND_SECRET_TEXT)); /* off a status page: what it was cannot be told */
+    bool hidden = str_eq(d->slack_api_url,
+                         STR(BIND_SECRET_TEXT)); /* off a status page: what it was cannot be told */
     if (!token || !url || hidden || str_eq(d->slack_api_url, d->slack_app_url))
         return true;
     return err_set(err, ERR_INVALID,
@@ -125,20 +132,23 @@ static bool check_slack_defaults(const struct receiver_defaults *d, struct err *
 
 bool receiver_defaults_check(const struct receiver_defaults *d, struct err *err)
 {
-    return PAIR(d, slack_app_token, slack_app_token_file) && PAIR(d, slack_api_url, slack_api_url_file) &&
-           check_slack_defaults(d, err) && PAIR(d, opsgenie_api_key, opsgenie_api_key_file) &&
+    return PAIR(d, slack_app_token, slack_app_token_file) &&
+           PAIR(d, slack_api_url, slack_api_url_file) && check_slack_defaults(d, err) &&
+           PAIR(d, opsgenie_api_key, opsgenie_api_key_file) &&
            PAIR(d, victorops_api_key, victorops_api_key_file) &&
            PAIR(d, telegram_bot_token, telegram_bot_token_file) &&
            PAIR(d, smtp_auth_password, smtp_auth_password_file) &&
            PAIR(d, rocketchat_token, rocketchat_token_file) &&
            PAIR(d, rocketchat_token_id, rocketchat_token_id_file) &&
-           PAIR(d, smtp_auth_secret, smtp_auth_secret_file) && PAIR(d, wechat_api_secret, wechat_api_secret_file) &&
+           PAIR(d, smtp_auth_secret, smtp_auth_secret_file) &&
+           PAIR(d, wechat_api_secret, wechat_api_secret_file) &&
            PAIR(d, mattermost_webhook_url, mattermost_webhook_url_file);
 }
 
 /* ---- For the kinds ---- */
 
-bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err)
+bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name,
+                     struct err *err)
 {
     if (a.n == 0 && b.n == 0)
         return err_set(err, ERR_INVALID, "one of %s or %s must be configured", a_name, b_name);
@@ -151,7 +161,8 @@ void receiver_inherit_http(struct receiver_common *c, const struct receiver_defa
         c->http_config = global->http_config;
 }
 
-bool receiver_finish_http(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+bool receiver_finish_http(void *config, const struct receiver_defaults *global, struct arena *a,
+                          struct err *err)
 {
     (void)a;
     (void)err;
@@ -166,7 +177,8 @@ bool receiver_inherit_url(struct str *url, struct str global, const char *missin
     return url->n != 0 || err_set(err, ERR_INVALID, "%s", missing);
 }
 
-void receiver_inherit_pair(struct str *inline_, struct str *file, struct str global_inline, struct str global_file)
+void receiver_inherit_pair(struct str *inline_, struct str *file, struct str global_inline,
+                           struct str global_file)
 {
     if (inline_->n || file->n)
         return;

@@ -92,7 +92,9 @@ static void kv_string(const struct tval *self, struct buf *out)
     size_t n = self->v.ref.n, first = alertname_at(l, n);
     for (size_t i = 0; i < n; i++) {
         /* As sorted_pairs() would have it: `first` leads, the others keep their order. */
-        const struct label *p = first == n ? &l[i] : i == 0 ? &l[first] : &l[i <= first ? i - 1 : i];
+        const struct label *p = first == n ? &l[i]
+                                : i == 0   ? &l[first]
+                                           : &l[i <= first ? i - 1 : i];
         if (i > 0)
             buf_c(out, ", ");
         buf_str(out, p->name);
@@ -102,8 +104,8 @@ static void kv_string(const struct tval *self, struct buf *out)
 }
 
 #define METHOD(name_)                                                                              \
-    static bool name_(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count, \
-                      struct tval *out, struct err *err)
+    static bool name_(struct tval_call *c, const struct tval *self, const struct tval *args,       \
+                      size_t args_count, struct tval *out, struct err *err)
 
 static void strings_of(struct tval_call *c, const struct tval *self, bool values, struct tval *out)
 {
@@ -175,8 +177,10 @@ METHOD(kv_remove)
 }
 
 static const struct tval_method kv_methods[] = {
-    { STR_INIT("SortedPairs"), "", kv_sorted_pairs }, { STR_INIT("Remove"), "S", kv_remove },
-    { STR_INIT("Names"), "", kv_names },              { STR_INIT("Values"), "", kv_values },
+    { STR_INIT("SortedPairs"), "", kv_sorted_pairs },
+    { STR_INIT("Remove"), "S", kv_remove },
+    { STR_INIT("Names"), "", kv_names },
+    { STR_INIT("Values"), "", kv_values },
     { STR_INIT("String"), "", text_method },
 };
 static const struct tval_class kv_class = { .name = STR_INIT("template.KV"),
@@ -230,14 +234,16 @@ static void alert_fingerprint(const void *self, struct tval *out)
 }
 
 static const struct tval_field alert_fields[] = {
-    { STR_INIT("Status"), STR_INIT("status"), alert_status, TVAL_TEXT(struct render_alert, status) },
+    { STR_INIT("Status"), STR_INIT("status"), alert_status,
+      TVAL_TEXT(struct render_alert, status) },
     { STR_INIT("Labels"), STR_INIT("labels"), alert_kv_labels, 0 },
     { STR_INIT("Annotations"), STR_INIT("annotations"), alert_kv_annotations, 0 },
     { STR_INIT("StartsAt"), STR_INIT("startsAt"), alert_starts_at, 0 },
     { STR_INIT("EndsAt"), STR_INIT("endsAt"), alert_ends_at, 0 },
     { STR_INIT("GeneratorURL"), STR_INIT("generatorURL"), alert_generator_url,
       TVAL_TEXT(struct render_alert, generator_url) },
-    { STR_INIT("Fingerprint"), STR_INIT("fingerprint"), alert_fingerprint, TVAL_TEXT(struct render_alert, fingerprint) },
+    { STR_INIT("Fingerprint"), STR_INIT("fingerprint"), alert_fingerprint,
+      TVAL_TEXT(struct render_alert, fingerprint) },
 };
 static const struct tval_class alert_class = { .name = STR_INIT("template.Alert"),
                                                .kind = TVAL_STRUCT,
@@ -255,7 +261,8 @@ static const struct tval_class alert_list_class = { .name = STR_INIT("[]template
                                                     .stride = sizeof(struct render_alert *),
                                                     .at = alerts_at };
 
-static bool alerts_with(struct tval_call *c, const struct tval *self, struct str status, struct tval *out, struct err *err)
+static bool alerts_with(struct tval_call *c, const struct tval *self, struct str status,
+                        struct tval *out, struct err *err)
 {
     const struct render_alert *const *all = self->v.ref.p;
     struct buf b;
@@ -342,7 +349,8 @@ static void data_external_url(const void *self, struct tval *out)
 }
 
 static const struct tval_field data_fields[] = {
-    { STR_INIT("Receiver"), STR_INIT("receiver"), data_receiver, TVAL_TEXT(struct render_data, receiver) },
+    { STR_INIT("Receiver"), STR_INIT("receiver"), data_receiver,
+      TVAL_TEXT(struct render_data, receiver) },
     { STR_INIT("Status"), STR_INIT("status"), data_status, TVAL_TEXT(struct render_data, status) },
     { STR_INIT("Alerts"), STR_INIT("alerts"), data_alerts, 0 },
     { STR_INIT("NotificationReason"), STR_INIT("notification_reason"), data_reason, 0 },
@@ -350,7 +358,8 @@ static const struct tval_field data_fields[] = {
     { STR_INIT("CommonLabels"), STR_INIT("commonLabels"), data_common_labels, 0 },
     { STR_INIT("CommonAnnotations"), STR_INIT("commonAnnotations"), data_common_annotations, 0 },
     { STR_INIT("RouteLabels"), STR_INIT("routeLabels"), data_route_labels, 0 },
-    { STR_INIT("ExternalURL"), STR_INIT("externalURL"), data_external_url, TVAL_TEXT(struct render_data, external_url) },
+    { STR_INIT("ExternalURL"), STR_INIT("externalURL"), data_external_url,
+      TVAL_TEXT(struct render_data, external_url) },
 };
 static const struct tval_class data_class = { .name = STR_INIT("*template.Data"),
                                               .kind = TVAL_STRUCT,
@@ -377,9 +386,10 @@ static struct str quote_regex(struct arena *a, struct str s)
 }
 
 /* Labels of the first alert whose value every other alert has too; a missing one counts as empty. */
-static struct labels common(struct arena *a, const struct render_alert *const *alerts, size_t n, bool annotations)
+static struct labels common(struct arena *a, const struct render_alert *const *alerts, size_t n,
+                            bool annotations)
 {
-    const struct labels first = n == 0       ? (struct labels){ NULL, 0 }
+    const struct labels first = n == 0        ? (struct labels){ NULL, 0 }
                                 : annotations ? alerts[0]->annotations
                                               : alerts[0]->labels;
     struct label *v = arena_alloc_array(a, first.n, sizeof *v);
@@ -403,7 +413,8 @@ static struct labels present(struct labels ls)
     return ls.v ? ls : (struct labels){ &none, 0 };
 }
 
-static void alert_from(struct arena *a, const struct notification_alert *na, struct render_alert *out)
+static void alert_from(struct arena *a, const struct notification_alert *na,
+                       struct render_alert *out)
 {
     const struct alert *al = na->alert;
     struct buf fp = { 0 };
@@ -421,11 +432,13 @@ static void alert_from(struct arena *a, const struct notification_alert *na, str
     };
 }
 
-void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max, struct render_data *out)
+void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max,
+                      struct render_data *out)
 {
     size_t count = alerts_max > 0 && alerts_max < n->alerts_count ? alerts_max : n->alerts_count;
     struct render_alert *v = arena_alloc_array(a, count, sizeof *v);
-    const struct render_alert **pointers = arena_alloc_array(a, count, sizeof(struct render_alert *));
+    const struct render_alert **pointers =
+        arena_alloc_array(a, count, sizeof(struct render_alert *));
     bool firing = false;
     for (size_t i = 0; i < count; i++) {
         alert_from(a, &n->alerts[i], &v[i]);
@@ -446,9 +459,11 @@ void render_data_from(struct arena *a, const struct notification *n, size_t aler
     };
 }
 
-struct labels render_route_labels(struct template_renderer *r, struct arena *a, const struct notification *n,
+struct labels render_route_labels(struct template_renderer *r, struct arena *a,
+                                  const struct notification *n,
                                   struct zone *(*zone)(void *arg, struct str name),
-                                  void (*failed)(void *arg, struct str name, const struct err *err), void *arg)
+                                  void (*failed)(void *arg, struct str name, const struct err *err),
+                                  void *arg)
 {
     struct labels raw = n->route_labels;
     if (raw.n == 0)
@@ -457,7 +472,9 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a, 
     render_data_from(a, n, 0, &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
     struct template_hooks hooks = { .zone = zone, .route_labels = raw };
-    struct template_run run = { .data = render_data_value(&data), .now = n->now, .arena = a, .hooks = &hooks };
+    struct template_run run = {
+        .data = render_data_value(&data), .now = n->now, .arena = a, .hooks = &hooks
+    };
     struct label *v = arena_alloc_array(a, raw.n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < raw.n; i++) {
@@ -546,8 +563,8 @@ static bool read_time(struct json_reader *r, void *into)
     struct str s;
     if (jr_peek(r) == JR_NULL)
         return jr_null(r);
-    return jr_str(r, &s) &&
-           (rfc3339_parse(s, out->t, out->offset_s) || jr_fail(r, "parsing time \"%.*s\"", STR_ARG(s)));
+    return jr_str(r, &s) && (rfc3339_parse(s, out->t, out->offset_s) ||
+                             jr_fail(r, "parsing time \"%.*s\"", STR_ARG(s)));
 }
 
 static bool read_alert(struct json_reader *r, struct render_alert *a)
@@ -556,14 +573,17 @@ static bool read_alert(struct json_reader *r, struct render_alert *a)
         { "status", .text = &a->status },
         { "labels", .read = read_labels, .into = &a->labels },
         { "annotations", .read = read_labels, .into = &a->annotations },
-        { "startsAt", .read = read_time, .into = &(struct time_into){ &a->starts_at, &a->starts_offset_s } },
-        { "endsAt", .read = read_time, .into = &(struct time_into){ &a->ends_at, &a->ends_offset_s } },
+        { "startsAt", .read = read_time,
+          .into = &(struct time_into){ &a->starts_at, &a->starts_offset_s } },
+        { "endsAt", .read = read_time,
+          .into = &(struct time_into){ &a->ends_at, &a->ends_offset_s } },
         { "generatorURL", .text = &a->generator_url },
         { "fingerprint", .text = &a->fingerprint },
         { 0 },
     };
     a->starts_at = a->ends_at = WIRE_TIME_ZERO;
-    return jr_peek(r) == JR_NULL ? jr_null(r) : members_read(r, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL);
+    return jr_peek(r) == JR_NULL ? jr_null(r)
+                                 : members_read(r, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL);
 }
 
 static bool read_alerts(struct json_reader *r, void *into)
@@ -574,7 +594,8 @@ static bool read_alerts(struct json_reader *r, void *into)
     if (jr_peek(r) == JR_NULL)
         return jr_null(r);
     size_t n = 0, capacity = 8;
-    const struct render_alert **v = arena_alloc_array(r->arena, capacity, sizeof(struct render_alert *));
+    const struct render_alert **v =
+        arena_alloc_array(r->arena, capacity, sizeof(struct render_alert *));
     if (!jr_array(r))
         return false;
     while (jr_element(r)) {
@@ -591,7 +612,8 @@ static bool read_alerts(struct json_reader *r, void *into)
     return true;
 }
 
-bool render_data_from_json(struct arena *a, struct str json, struct render_data *out, struct err *err)
+bool render_data_from_json(struct arena *a, struct str json, struct render_data *out,
+                           struct err *err)
 {
     const struct json_member members[] = {
         { "receiver", .text = &out->receiver },
@@ -611,20 +633,29 @@ bool render_data_from_json(struct arena *a, struct str json, struct render_data 
 
 /* ---- the sample ---- */
 
-#define COMMON_LABELS "\"commonlabelkey1\":\"commonlabelvalue1\",\"commonlabelkey2\":\"commonlabelvalue2\""
-#define COMMON_ANNOTATIONS                                                                                             \
-    "\"commonannotationkey1\":\"commonannotationvalue1\",\"commonannotationkey2\":\"commonannotationvalue2\""
+#define COMMON_LABELS                                                                              \
+    "\"commonlabelkey1\":\"commonlabelvalue1\",\"commonlabelkey2\":\"commonlabelvalue2\""
+#define COMMON_ANNOTATIONS                                                                         \
+    "\"commonannotationkey1\":\"commonannotationvalue1\",\"commonannotationkey2\":"                \
+    "\"commonannotationvalue2\""
 
 void render_data_sample(struct arena *a, struct wire_time now, struct render_data *out)
 {
     static const char sample[] =
-        "{\"receiver\":\"receiver\",\"status\":\"alertstatus\",\"externalURL\":\"https://example.com\","
-        "\"groupLabels\":{\"grouplabelkey1\":\"grouplabelvalue1\",\"grouplabelkey2\":\"grouplabelvalue2\"},"
-        "\"commonLabels\":{" COMMON_LABELS "},\"commonAnnotations\":{" COMMON_ANNOTATIONS "},\"alerts\":["
-        "{\"status\":\"firing\",\"fingerprint\":\"fingerprint1\",\"generatorURL\":\"https://generatorurl.com\","
-        "\"labels\":{\"label1\":\"value1\",\"label2\":\"value2\",\"instance\":\"foo.bar:1234\"," COMMON_LABELS "},"
-        "\"annotations\":{\"annotation1\":\"value1\",\"annotation2\":\"value2\"," COMMON_ANNOTATIONS "}},"
-        "{\"status\":\"resolved\",\"fingerprint\":\"fingerprint2\",\"generatorURL\":\"https://generatorurl.com\","
+        "{\"receiver\":\"receiver\",\"status\":\"alertstatus\",\"externalURL\":\"https://"
+        "example.com\","
+        "\"groupLabels\":{\"grouplabelkey1\":\"grouplabelvalue1\",\"grouplabelkey2\":"
+        "\"grouplabelvalue2\"},"
+        "\"commonLabels\":{" COMMON_LABELS "},\"commonAnnotations\":{" COMMON_ANNOTATIONS
+        "},\"alerts\":["
+        "{\"status\":\"firing\",\"fingerprint\":\"fingerprint1\",\"generatorURL\":\"https://"
+        "generatorurl.com\","
+        "\"labels\":{\"label1\":\"value1\",\"label2\":\"value2\",\"instance\":\"foo.bar:"
+        "1234\"," COMMON_LABELS "},"
+        "\"annotations\":{\"annotation1\":\"value1\",\"annotation2\":\"value2\"," COMMON_ANNOTATIONS
+        "}},"
+        "{\"status\":\"resolved\",\"fingerprint\":\"fingerprint2\",\"generatorURL\":\"https://"
+        "generatorurl.com\","
         "\"labels\":{\"foo\":\"bar\",\"baz\":\"qux\"," COMMON_LABELS "},"
         "\"annotations\":{\"aaa\":\"bbb\",\"ccc\":\"ddd\"," COMMON_ANNOTATIONS "}}]}";
     bool ok = render_data_from_json(a, str_c(sample), out, &(struct err){ 0 });

@@ -19,16 +19,17 @@ void send_render_init(struct send_render *r, struct send_attempt *at, size_t ale
     r->data.route_labels = at->route_labels;
     if (!r->data.route_labels.v)
         r->data.route_labels = (struct labels){ ARENA_NEW(at->arena, struct label), 0 };
-    r->hooks = (struct template_hooks){
-        .zone = at->env->zone, .route_labels = at->route_labels, .route_labels_rendered = true
-    };
+    r->hooks = (struct template_hooks){ .zone = at->env->zone,
+                                        .route_labels = at->route_labels,
+                                        .route_labels_rendered = true };
 }
 
 /* Keeps the first alerts that fire, up to a quarter of all, and as many that are resolved: a storm of one kind does not hide a few of
  * the other. False if none went. */
 static bool quarter_alerts(struct arena *a, struct render_data *d)
 {
-    const struct render_alert **v = arena_alloc_array(a, d->alerts_count, sizeof(struct render_alert *));
+    const struct render_alert **v =
+        arena_alloc_array(a, d->alerts_count, sizeof(struct render_alert *));
     size_t all = d->alerts_count, n = 0, taken[2] = { 0 };
     for (size_t i = 0; i < all; i++)
         if (taken[str_eq(d->alerts[i]->status, STR("firing"))]++ <= (all - 1) / 4)
@@ -52,7 +53,8 @@ static struct str field_of(const struct send_attempt *at, struct str text)
 {
     const struct bind_type *type = &at->row->bind;
     for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
-        if (f->kind == BIND_KIND_STR && ((const struct str *)(const void *)((const char *)at->config + f->offset))->p == text.p)
+        if (f->kind == BIND_KIND_STR &&
+            ((const struct str *)(const void *)((const char *)at->config + f->offset))->p == text.p)
             return str_c(f->key);
     return STR_EMPTY;
 }
@@ -65,11 +67,13 @@ static struct str render(struct send_render *r, struct str text, bool html)
         return STR_EMPTY;
     struct buf b = { 0 };
     struct render_data data = r->data;
-    struct template_run run = {
-        .data = render_data_value(&data), .now = r->at->now, .hooks = &r->hooks, .output_bytes_max = r->bytes_left
-    };
+    struct template_run run = { .data = render_data_value(&data),
+                                .now = r->at->now,
+                                .hooks = &r->hooks,
+                                .output_bytes_max = r->bytes_left };
     for (;;) {
-        r->failed = !(html ? template_render_html : template_render_text)(r->at->renderer, &run, text, &b, &r->err);
+        r->failed = !(html ? template_render_html : template_render_text)(r->at->renderer, &run,
+                                                                          text, &b, &r->err);
         if (!r->failed || r->err.code != ERR_LIMIT || !quarter_alerts(r->at->arena, &data))
             break;
         buf_reset(&b);
@@ -77,9 +81,11 @@ static struct str render(struct send_render *r, struct str text, bool html)
     if (r->failed)
         send_record_template_error(r->at, field_of(r->at, text), &r->err);
     if (!r->failed && data.alerts_count < r->data.alerts_count)
-        log_warn("A template was given only the first alerts of a group", LOG_STR("receiver", r->at->n->receiver),
-                 LOG_INT("given", data.alerts_count), LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));
-    r->bytes_left = b.n + SEND_FIELD_BYTES_MIN < r->bytes_left ? r->bytes_left - b.n : SEND_FIELD_BYTES_MIN;
+        log_warn("A template was given only the first alerts of a group",
+                 LOG_STR("receiver", r->at->n->receiver), LOG_INT("given", data.alerts_count),
+                 LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));
+    r->bytes_left =
+        b.n + SEND_FIELD_BYTES_MIN < r->bytes_left ? r->bytes_left - b.n : SEND_FIELD_BYTES_MIN;
     return arena_str_take(r->at->arena, &b);
 }
 
@@ -128,8 +134,9 @@ struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const
 {
     if (s.n <= n || utf8_count(s) <= n) /* no more bytes than runes: nothing to count */
         return s;
-    log_warn(arena_printf(at->arena, "Truncated %s", what).p, LOG_CSTR("integration", at->row->name),
-             LOG_STR("group_key", at->n->group_key), LOG_INT("max_runes", n));
+    log_warn(arena_printf(at->arena, "Truncated %s", what).p,
+             LOG_CSTR("integration", at->row->name), LOG_STR("group_key", at->n->group_key),
+             LOG_INT("max_runes", n));
     return cut_off(at->arena, utf8_prefix(s, n - 1), "…");
 }
 
@@ -152,7 +159,8 @@ bool send_is_firing(const struct send_attempt *at)
     return false;
 }
 
-bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out, struct err *err)
+bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out,
+                    struct err *err)
 {
     struct buf b = { 0 };
     bool ok = at->env->read_file(path, &b, err);
@@ -164,8 +172,8 @@ bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct 
     return ok;
 }
 
-bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim, const char *prefix,
-                 struct send_error *why)
+bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim,
+                 const char *prefix, struct send_error *why)
 {
     struct err err = { 0 };
     if (text->n > 0 || send_read_file(at, file, trim, text, &err))
@@ -174,8 +182,8 @@ bool send_secret(struct send_attempt *at, struct str *text, struct str file, boo
     return false;
 }
 
-bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path, const char *prefix,
-                          struct str *out, struct err *err)
+bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path,
+                          const char *prefix, struct str *out, struct err *err)
 {
     struct buf b = { 0 };
     bool ok = path.n == 0 || env->read_file(path, &b, err);
@@ -197,7 +205,8 @@ struct str send_url_join(struct arena *a, struct str base, struct str path)
     while (path.n > 0 && path.p[0] == '/')
         path = str_from(path, 1);
     const char *before_query = query.n == 0 ? "" : str_find_byte(path, '?') == STR_NPOS ? "?" : "&";
-    return arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(base), STR_ARG(path), before_query, STR_ARG(query));
+    return arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(base), STR_ARG(path), before_query,
+                        STR_ARG(query));
 }
 
 struct str send_data_get(const struct send_attempt *at, struct str key)
@@ -317,15 +326,19 @@ void send_header(struct send_request *next, struct str name, struct str value)
     next->headers[next->headers_count++] = (struct http_header){ name, value };
 }
 
-void send_post_json(struct send_attempt *at, struct send_request *next, struct str url, struct str body)
+void send_post_json(struct send_attempt *at, struct send_request *next, struct str url,
+                    struct str body)
 {
     const struct receiver_common *common = at->config;
-    *next = (struct send_request){ .method = STR("POST"), .url = url, .body = body, .http = common->http_config };
+    *next = (struct send_request){
+        .method = STR("POST"), .url = url, .body = body, .http = common->http_config
+    };
     send_header(next, STR("Content-Type"), STR("application/json"));
 }
 
-enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                                 struct send_error *why, const struct send_hook *hook)
+enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res,
+                                 struct send_request *next, struct send_error *why,
+                                 const struct send_hook *hook)
 {
     if (res)
         return send_check_status(res, 0, res->body, why);
@@ -364,7 +377,8 @@ enum send_verdict send_retry(struct send_error *why, enum send_reason reason, co
     return SEND_RETRY;
 }
 
-enum send_verdict send_template_failed(struct send_error *why, const struct send_render *r, const char *prefix)
+enum send_verdict send_template_failed(struct send_error *why, const struct send_render *r,
+                                       const char *prefix)
 {
     ASSERT(r->failed);
     return send_fail(why, SEND_REASON_OTHER, "%s%s", prefix, r->err.text);
@@ -381,8 +395,8 @@ enum send_reason send_status_reason(int status)
     return status / 100 == 5 ? SEND_REASON_SERVER : SEND_REASON_OTHER;
 }
 
-enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why, const char *what,
-                                 int64_t timeout_ns)
+enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why,
+                                 const char *what, int64_t timeout_ns)
 {
     ASSERT(!res->arrived);
     why->reason = SEND_REASON_OTHER;
@@ -390,15 +404,15 @@ enum send_verdict send_no_answer(const struct send_response *res, struct send_er
     if (res->timed_out && what) {
         struct buf b = { 0 };
         go_duration_write(&b, timeout_ns);
-        err_set(&why->err, ERR_TIMEOUT, "%s: configured %s timeout reached (%.*s)", res->err.text, what,
-                STR_ARG(buf_view(&b)));
+        err_set(&why->err, ERR_TIMEOUT, "%s: configured %s timeout reached (%.*s)", res->err.text,
+                what, STR_ARG(buf_view(&b)));
         buf_deinit(&b);
     }
     return SEND_RETRY;
 }
 
-enum send_verdict send_check_status(const struct send_response *res, int retry_code, struct str detail,
-                                    struct send_error *why)
+enum send_verdict send_check_status(const struct send_response *res, int retry_code,
+                                    struct str detail, struct send_error *why)
 {
     if (!res->arrived)
         return send_no_answer(res, why, NULL, 0);
@@ -406,16 +420,19 @@ enum send_verdict send_check_status(const struct send_response *res, int retry_c
         return SEND_DONE;
     bool retry = res->status / 100 == 5 || (retry_code != 0 && res->status == retry_code);
     why->reason = send_status_reason(res->status);
-    err_set(&why->err, ERR_INVALID, detail.n ? "unexpected status code %d: %.*s" : "unexpected status code %d%.*s",
+    err_set(&why->err, ERR_INVALID,
+            detail.n ? "unexpected status code %d: %.*s" : "unexpected status code %d%.*s",
             res->status, STR_ARG(detail));
     return retry ? SEND_RETRY : SEND_FAIL;
 }
 
-enum send_verdict send_unreadable_json(struct send_error *why, struct str body, const struct err *err)
+enum send_verdict send_unreadable_json(struct send_error *why, struct str body,
+                                       const struct err *err)
 {
     struct buf q = { .limit_bytes = 512 };
     go_quote(&q, str_sub(body, 0, 400));
-    send_retry(why, SEND_REASON_CLIENT, "could not unmarshal JSON response %.*s: %s", STR_ARG(buf_view(&q)), err->text);
+    send_retry(why, SEND_REASON_CLIENT, "could not unmarshal JSON response %.*s: %s",
+               STR_ARG(buf_view(&q)), err->text);
     buf_deinit(&q);
     return SEND_RETRY;
 }
@@ -426,7 +443,8 @@ struct str send_keep_channel(struct send_attempt *at, struct str channel)
     return *kept = channel;
 }
 
-enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why, enum send_verdict verdict)
+enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why,
+                                    enum send_verdict verdict)
 {
     struct buf b = { .limit_bytes = 256 };
     if (verdict == SEND_DONE)
@@ -470,7 +488,8 @@ static struct cached *find(struct send_cache *c, struct str key)
     return NULL;
 }
 
-struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now, int64_t max_age_ms)
+struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now,
+                          int64_t max_age_ms)
 {
     const struct cached *e = c ? find(c, key) : NULL;
     if (!e || wire_time_to_ms(now) - wire_time_to_ms(e->at) > max_age_ms)

@@ -37,24 +37,27 @@ void send_render_init(struct send_render *r, struct send_attempt *at, size_t ale
 struct str send_text(struct send_render *r, struct str text);
 struct str send_html(struct send_render *r, struct str text);
 /* send_text(); if it is the first that fails, the error begins with its name. */
-struct str send_field(struct send_render *r, struct str text, const char *name_fmt, ...) PRINTF_LIKE(3, 4);
+struct str send_field(struct send_render *r, struct str text, const char *name_fmt, ...)
+    PRINTF_LIKE(3, 4);
 
 /* The copy-and-decode rule of custom payloads: the tree as JSON with every string rendered, and replaced by what
  * it decodes to as YAML if that is no string. tree NULL: null. Errors: of templates, and values that JSON cannot hold. */
-MUST_CHECK bool send_tree_json(struct send_render *r, const struct yaml_node *tree, struct json_writer *w,
-                               struct err *err);
+MUST_CHECK bool send_tree_json(struct send_render *r, const struct yaml_node *tree,
+                               struct json_writer *w, struct err *err);
 
 /* ---- Texts ---- */
 
-struct str send_group_id(struct send_attempt *at);                     /* SHA-256 of the group key, in hex */
-struct str send_cut_bytes(struct arena *a, struct str s, size_t n);    /* whole runes within n-3 bytes, then …; n > 3 */
+struct str send_group_id(struct send_attempt *at); /* SHA-256 of the group key, in hex */
+struct str send_cut_bytes(struct arena *a, struct str s,
+                          size_t n); /* whole runes within n-3 bytes, then …; n > 3 */
 /* … behind the first n-1 runes, and a warning that names `what`. n > 3. */
 struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const char *what);
 bool send_is_firing(const struct send_attempt *at);
-MUST_CHECK bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out, struct err *err);
+MUST_CHECK bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out,
+                               struct err *err);
 /* Unless *text is there, it is read from the file; false with *why, whose error begins with `prefix`. */
-MUST_CHECK bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim, const char *prefix,
-                            struct send_error *why);
+MUST_CHECK bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim,
+                            const char *prefix, struct send_error *why);
 /* base and path joined by exactly one slash. Either may have a query; both end up behind the path. */
 struct str send_url_join(struct arena *a, struct str base, struct str path);
 /* A value of the notification log's receiver data; empty if absent. */
@@ -82,7 +85,8 @@ struct str send_data_body(struct send_render *r, const char *version, size_t tru
 /* ---- Requests ---- */
 
 /* A request with the receiver's HTTP configuration and a JSON body. */
-void send_post_json(struct send_attempt *at, struct send_request *next, struct str url, struct str body);
+void send_post_json(struct send_attempt *at, struct send_request *next, struct str url,
+                    struct str body);
 void send_header(struct send_request *next, struct str name, struct str value);
 
 /* step() of the rows that POST one JSON body to a URL which is itself the secret, inline or (url empty) in a file that is
@@ -91,29 +95,35 @@ struct send_hook {
     struct str url, url_file;
     struct str (*build_body)(struct send_attempt *at, struct send_render *r);
 };
-enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                                 struct send_error *why, const struct send_hook *hook);
+enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res,
+                                 struct send_request *next, struct send_error *why,
+                                 const struct send_hook *hook);
 
 /* ---- Verdicts ---- */
 
-enum send_verdict send_fail(struct send_error *why, enum send_reason reason, const char *fmt, ...) PRINTF_LIKE(3, 4);
-enum send_verdict send_retry(struct send_error *why, enum send_reason reason, const char *fmt, ...) PRINTF_LIKE(3, 4);
+enum send_verdict send_fail(struct send_error *why, enum send_reason reason, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
+enum send_verdict send_retry(struct send_error *why, enum send_reason reason, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
 /* The failure of a field: final, with the render's error behind the prefix ("" for none). */
-enum send_verdict send_template_failed(struct send_error *why, const struct send_render *r, const char *prefix);
+enum send_verdict send_template_failed(struct send_error *why, const struct send_render *r,
+                                       const char *prefix);
 enum send_reason send_status_reason(int status);
 
 /* No answer: the transport's error, retried. `what` names the timeout ("webhook"), NULL if the request had none. */
-enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why, const char *what,
-                                 int64_t timeout_ns);
+enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why,
+                                 const char *what, int64_t timeout_ns);
 /* No answer as above; 2xx SEND_DONE; 5xx and `retry_code` (0: none) SEND_RETRY; others SEND_FAIL. The error is
  * "unexpected status code N: detail". */
-enum send_verdict send_check_status(const struct send_response *res, int retry_code, struct str detail,
-                                    struct send_error *why);
+enum send_verdict send_check_status(const struct send_response *res, int retry_code,
+                                    struct str detail, struct send_error *why);
 /* A 2xx whose body (quoted, cut) is not the JSON that the service promises: retried. */
-enum send_verdict send_unreadable_json(struct send_error *why, struct str body, const struct err *err);
+enum send_verdict send_unreadable_json(struct send_error *why, struct str body,
+                                       const struct err *err);
 /* Of chats: the rendered channel is kept as at->memory, and `channel "NAME": ` put before the error of an answer that failed. */
 struct str send_keep_channel(struct send_attempt *at, struct str channel);
-enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why, enum send_verdict verdict);
+enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why,
+                                    enum send_verdict verdict);
 
 /* ---- Memory between attempts ---- */
 
@@ -123,7 +133,8 @@ struct send_cache;
 struct send_cache *send_cache_new(void);
 void send_cache_free(struct send_cache *c);
 /* The value, unless it is older than max_age_ms; empty if there is none. Valid until the next put. */
-struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now, int64_t max_age_ms);
+struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now,
+                          int64_t max_age_ms);
 void send_cache_put(struct send_cache *c, struct str key, struct str value, struct wire_time now);
 void send_cache_drop(struct send_cache *c, struct str key);
 

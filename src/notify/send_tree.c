@@ -17,8 +17,8 @@ struct entry {
 };
 
 /* `rendered`: its texts are templates. Those of what a text decodes to are not. */
-static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
-                        struct err *err);
+static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered,
+                        struct json_writer *w, struct err *err);
 
 static bool is_text(const struct yaml_node *n)
 {
@@ -33,15 +33,16 @@ static int entry_order(const void *a, const void *b)
 }
 
 /* Entries with keys that are strings. */
-static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
-                      struct err *err)
+static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered,
+                      struct json_writer *w, struct err *err)
 {
     struct entry *v = arena_alloc_array(r->at->arena, n->n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < n->n; i++) {
         const struct yaml_node *key = n->pairs[i].key;
         if (is_text(key))
-            v[count++] = (struct entry){ rendered ? send_text(r, key->text) : key->text, n->pairs[i].value, i };
+            v[count++] = (struct entry){ rendered ? send_text(r, key->text) : key->text,
+                                         n->pairs[i].value, i };
         if (r->failed)
             return false;
     }
@@ -72,7 +73,8 @@ static bool decodes(const struct yaml_node *n)
     return true;
 }
 
-static bool write_rendered(struct send_render *r, struct str text, struct json_writer *w, struct err *err)
+static bool write_rendered(struct send_render *r, struct str text, struct json_writer *w,
+                           struct err *err)
 {
     struct str s = send_text(r, text);
     if (r->failed)
@@ -88,8 +90,8 @@ static bool write_rendered(struct send_render *r, struct str text, struct json_w
     return ok;
 }
 
-static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
-                        struct err *err)
+static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered,
+                        struct json_writer *w, struct err *err)
 {
     switch (n ? n->kind : YAML_NULL) {
     case YAML_NULL:
@@ -125,7 +127,8 @@ static bool write_value(struct send_render *r, const struct yaml_node *n, bool r
     return true;
 }
 
-bool send_tree_json(struct send_render *r, const struct yaml_node *tree, struct json_writer *w, struct err *err)
+bool send_tree_json(struct send_render *r, const struct yaml_node *tree, struct json_writer *w,
+                    struct err *err)
 {
     bool ok = write_value(r, tree, true, w, err);
     if (!ok && r->failed)

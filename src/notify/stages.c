@@ -29,7 +29,8 @@ static enum stage_result stage_settle(struct stage_call *c, struct notify_flush 
 {
     (void)f;
     bool may = c->nt->settled && !c->nt->held;
-    return may ? STAGE_PASS : STAGE_WAIT; /* woken by notifier_set_peers() and notifier_hold(), ended by the deadline */
+    return may ? STAGE_PASS
+               : STAGE_WAIT; /* woken by notifier_set_peers() and notifier_hold(), ended by the deadline */
 }
 
 static void mute(struct notify_flush *f, struct notify_alert *a, struct counter *suppressed)
@@ -42,8 +43,10 @@ static void mute(struct notify_flush *f, struct notify_alert *a, struct counter 
 }
 
 /* Walks the alerts that are left, a slice at a time, and mutes those that `is_muted` says. */
-static enum stage_result filter(struct stage_call *c, struct notify_flush *f, struct counter *suppressed,
-                                bool (*is_muted)(struct stage_call *c, struct notify_flush *f, struct alert_slot *s))
+static enum stage_result filter(struct stage_call *c, struct notify_flush *f,
+                                struct counter *suppressed,
+                                bool (*is_muted)(struct stage_call *c, struct notify_flush *f,
+                                                 struct alert_slot *s))
 {
     ASSERT(!f->runs && !f->hashes.firing); /* T1 */
     for (; f->cursor < f->alerts_count; f->cursor++) {
@@ -67,7 +70,8 @@ static bool is_inhibited(struct stage_call *c, struct notify_flush *f, struct al
     fingerprint by;
     bool muted = inhibitor_query(f->inhibitor, c->wall, s, &by);
     if (muted && events)
-        events_inhibition_muted(events, c->wall, inhibitor_rule(f->inhibitor, c->wall, s), s->value, by);
+        events_inhibition_muted(events, c->wall, inhibitor_rule(f->inhibitor, c->wall, s), s->value,
+                                by);
     return muted;
 }
 
@@ -121,7 +125,9 @@ static enum stage_result stage_time(struct stage_call *c, struct notify_flush *f
             add_muted_by(f, &f->mute[i]);
     if (f->muted_by_count == 0)
         return STAGE_PASS;
-    counter_add(inactive ? &c->nt->stats.suppressed_active_time : &c->nt->stats.suppressed_mute_time, f->left);
+    counter_add(inactive ? &c->nt->stats.suppressed_active_time
+                         : &c->nt->stats.suppressed_mute_time,
+                f->left);
     return STAGE_END;
 }
 
@@ -229,19 +235,23 @@ struct told_ends {
 
 static int by_hash(const void *a, const void *b)
 {
-    return *(const uint64_t *)a < *(const uint64_t *)b ? -1 : *(const uint64_t *)a > *(const uint64_t *)b;
+    return *(const uint64_t *)a < *(const uint64_t *)b
+               ? -1
+               : *(const uint64_t *)a > *(const uint64_t *)b;
 }
 
 static bool end_was_told(const struct told_ends *told, const struct alert_slot *s)
 {
-    return told->n && bsearch(&s->value->nflog_hash, told->hashes, told->n, sizeof *told->hashes, by_hash);
+    return told->n &&
+           bsearch(&s->value->nflog_hash, told->hashes, told->n, sizeof *told->hashes, by_hash);
 }
 
 /* A replica that was away may have a later re-send than the one that ran out with its peers, or have missed the end where no alerts
  * travel. That is no news after their "resolved": rules repeat what still fires, and that is waited for. Not of a sender that may say
  * it only once, not of what was heard since the start and is too young to have run out (it fires anew), and not by a clock that is
  * ahead, which no re-send would catch up with. */
-static bool fires_by_older_word(const struct stage_call *c, const struct told_ends *told, const struct alert_slot *s)
+static bool fires_by_older_word(const struct stage_call *c, const struct told_ends *told,
+                                const struct alert_slot *s)
 {
     if (wire_time_cmp(s->updated_at, told->at) >= 0 || wire_time_cmp(told->at, c->wall) > 0)
         return false;
@@ -254,7 +264,8 @@ static bool fires_by_older_word(const struct stage_call *c, const struct told_en
 /* Since the flush, while the run waited for its turn. The other way round it stays as it was seen, or it would never be told. */
 static bool fires_again(const struct stage_call *c, const struct run *r, size_t i)
 {
-    return !r->attempts && state_seen(r, i) == ALERT_RESOLVED && alert_slot_state(r->flush->alerts[i].slot, c->wall) == ALERT_FIRING;
+    return !r->attempts && state_seen(r, i) == ALERT_RESOLVED &&
+           alert_slot_state(r->flush->alerts[i].slot, c->wall) == ALERT_FIRING;
 }
 
 static bool any_fires_again(const struct stage_call *c, const struct run *r)
@@ -275,7 +286,8 @@ static void look_again(struct stage_call *c, struct run *r, const struct told_en
     lists_init(l, &f->arena, f->left);
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
-        enum alert_state state = anew || fires_again(c, r, i) ? alert_slot_state(a->slot, c->wall) : state_seen(r, i);
+        enum alert_state state =
+            anew || fires_again(c, r, i) ? alert_slot_state(a->slot, c->wall) : state_seen(r, i);
         if (state == ALERT_FIRING && fires_by_older_word(c, told, a->slot))
             state = ALERT_HELD;
         states[i] = (uint8_t)state;
@@ -294,17 +306,23 @@ static void look_again(struct stage_call *c, struct run *r, const struct told_en
 }
 
 /* What is left to say, of what was seen, after this entry. */
-static enum notify_reason compare(struct stage_call *c, const struct run *r, bool has_entry, const struct nflog_entry *entry)
+static enum notify_reason compare(struct stage_call *c, const struct run *r, bool has_entry,
+                                  const struct nflog_entry *entry)
 {
     const struct notify_flush *f = r->flush;
     const struct hash_lists *l = r->hashes;
     struct notify_question q = {
-        .firing = l->firing, .firing_count = l->firing_count,
-        .resolved = l->resolved, .resolved_count = l->resolved_count,
-        .held = l->held, .held_count = l->held_count,
+        .firing = l->firing,
+        .firing_count = l->firing_count,
+        .resolved = l->resolved,
+        .resolved_count = l->resolved_count,
+        .held = l->held,
+        .held_count = l->held_count,
         .has_entry = has_entry,
-        .entry_firing = entry->firing, .entry_firing_count = entry->firing_count,
-        .entry_resolved = entry->resolved, .entry_resolved_count = entry->resolved_count,
+        .entry_firing = entry->firing,
+        .entry_firing_count = entry->firing_count,
+        .entry_resolved = entry->resolved,
+        .entry_resolved_count = entry->resolved_count,
         .entry_timestamp = entry->timestamp,
         .entry_is_later = wire_time_cmp(entry->timestamp, f->taken) > 0,
         .send_resolved = r->integration->send_resolved,
@@ -329,7 +347,8 @@ static void mind_what_ended(struct stage_call *c, struct run *r, const struct to
     for (size_t i = 0; told->n && i < r->flush->alerts_count; i++) {
         struct alert_slot *s = r->flush->alerts[i].slot;
         enum alert_state seen = state_seen(r, i);
-        bool released = seen == ALERT_HELD && wire_time_cmp(told->at, s->ends_at) >= 0 && end_was_told(told, s);
+        bool released =
+            seen == ALERT_HELD && wire_time_cmp(told->at, s->ends_at) >= 0 && end_was_told(told, s);
         if (released)
             alert_store_release(c->nt->alerts, s);
         r->look = r->look || released || (seen == ALERT_FIRING && fires_by_older_word(c, told, s));
@@ -352,7 +371,8 @@ static bool all_acknowledged(struct stage_call *c, const struct run *r)
     const struct ack_index *acks = silencer_acks(c->nt->silencer, c->wall);
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
-        if (!a->muted && state_seen(r, i) == ALERT_FIRING && !ack_index_find(acks, a->slot->value, c->wall))
+        if (!a->muted && state_seen(r, i) == ALERT_FIRING &&
+            !ack_index_find(acks, a->slot->value, c->wall))
             return false;
         spend(c, 1);
     }
@@ -363,7 +383,8 @@ static bool all_acknowledged(struct stage_call *c, const struct run *r)
  *
  * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry, the group would be notified as new
  * and its resolution would not be notified at all. Skipping a repeat therefore extends the entry. */
-static bool skip_acknowledged_repeat(struct stage_call *c, const struct run *r, const struct nflog_entry *entry)
+static bool skip_acknowledged_repeat(struct stage_call *c, const struct run *r,
+                                     const struct nflog_entry *entry)
 {
     if (!all_acknowledged(c, r))
         return false;
@@ -394,7 +415,9 @@ static enum notify_reason decide(struct stage_call *c, struct run *r, struct nfl
         look_again(c, r, &told, overtaken || r->look);
     r->look = false;
     enum notify_reason reason = f->left ? compare(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
-    return reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry) ? NOTIFY_REASON_NONE : reason;
+    return reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry)
+               ? NOTIFY_REASON_NONE
+               : reason;
 }
 
 static void count_once(struct stage_call *c, struct run *r)
@@ -447,11 +470,13 @@ static enum stage_result stage_wait(struct stage_call *c, struct run *r)
     return STAGE_WAIT;
 }
 
-const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data, size_t n)
+const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data,
+                                           size_t n)
 {
     struct nflog_value *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct nflog_value){ arena_str(a, data[i].key), data[i].kind, arena_str(a, data[i].s), data[i].i, data[i].d };
+        v[i] = (struct nflog_value){ arena_str(a, data[i].key), data[i].kind,
+                                     arena_str(a, data[i].s), data[i].i, data[i].d };
     return v;
 }
 
@@ -484,16 +509,19 @@ static bool build(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
     struct notification *n = r->n;
-    ASSERT(r->built == f->alerts_count || atomic_load_explicit(&n->refs, memory_order_relaxed) == 1);
+    ASSERT(r->built == f->alerts_count ||
+           atomic_load_explicit(&n->refs, memory_order_relaxed) == 1);
     struct notification_alert *v = (struct notification_alert *)(uintptr_t)n->alerts;
-    size_t end = f->alerts_count - r->built < BUILD_SLICE ? f->alerts_count : r->built + BUILD_SLICE;
+    size_t end =
+        f->alerts_count - r->built < BUILD_SLICE ? f->alerts_count : r->built + BUILD_SLICE;
     spend(c, (end - r->built) / 4);
     for (; r->built < end; r->built++) {
         const struct notify_alert *a = &f->alerts[r->built];
         bool resolved = state_seen(r, r->built) == ALERT_RESOLVED;
         if (a->muted || (resolved && !r->integration->send_resolved))
             continue;
-        v[n->alerts_count++] = (struct notification_alert){ alert_retain(a->slot->value), a->slot->ends_at, resolved };
+        v[n->alerts_count++] =
+            (struct notification_alert){ alert_retain(a->slot->value), a->slot->ends_at, resolved };
     }
     return end == f->alerts_count;
 }
@@ -531,7 +559,7 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
         r->stage = AT_WAIT;
         return STAGE_MORE;
     }
-    ASSERT(!r->attempt && !f->abandoned); /* E3, E4 */
+    ASSERT(!r->attempt && !f->abandoned);                                /* E3, E4 */
     ASSERT(r->why != NOTIFY_REASON_NONE && r->built == f->alerts_count); /* T2 */
     ASSERT(!nt->held);
     ASSERT(r->admitted); /* O1 of outage.c */
@@ -563,11 +591,13 @@ static bool has_crossed(struct stage_call *c, const struct run *r)
 {
     const struct hash_lists *l = r->hashes;
     struct nflog_entry entry;
-    if (wire_time_cmp(notify_entry_time(c->nt, r->key), r->n_entry) == 0 || !read_entry(c, r, &entry))
+    if (wire_time_cmp(notify_entry_time(c->nt, r->key), r->n_entry) == 0 ||
+        !read_entry(c, r, &entry))
         return false;
     return entry.firing_count != l->log_firing_count ||
            (entry.firing_count &&
-            memcmp(entry.firing, sorted_copy(&c->nt->scratch, l->log_firing, l->log_firing_count), entry.firing_count * sizeof *entry.firing) != 0);
+            memcmp(entry.firing, sorted_copy(&c->nt->scratch, l->log_firing, l->log_firing_count),
+                   entry.firing_count * sizeof *entry.firing) != 0);
 }
 
 static enum stage_result stage_record(struct stage_call *c, struct run *r)
@@ -583,9 +613,12 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
     struct nflog_entry entry = {
         .group_key = f->group_key,
         .receiver = { f->receiver->name, str_c(r->integration->name), r->integration->idx },
-        .firing = r->hashes->log_firing, .firing_count = r->hashes->log_firing_count,
-        .resolved = r->hashes->log_resolved, .resolved_count = r->hashes->resolved_count,
-        .data = r->data, .data_count = r->data_count,
+        .firing = r->hashes->log_firing,
+        .firing_count = r->hashes->log_firing_count,
+        .resolved = r->hashes->log_resolved,
+        .resolved_count = r->hashes->resolved_count,
+        .data = r->data,
+        .data_count = r->data_count,
     };
     if (has_crossed(c, r)) {
         entry.firing = &NO_ALERT;
@@ -602,7 +635,9 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
 /* ---- The order ---- */
 
 const struct stage notify_stages[STAGES] = {
-    [AT_SETTLE].flush = stage_settle, [AT_INHIBIT].flush = stage_inhibit, [AT_TIME].flush = stage_time,
-    [AT_SILENCE].flush = stage_silence, [AT_HASH].flush = stage_hash,
-    [AT_WAIT].run = stage_wait, [AT_DEDUP].run = stage_dedup, [AT_SEND].run = stage_send, [AT_RECORD].run = stage_record,
+    [AT_SETTLE].flush = stage_settle, [AT_INHIBIT].flush = stage_inhibit,
+    [AT_TIME].flush = stage_time,     [AT_SILENCE].flush = stage_silence,
+    [AT_HASH].flush = stage_hash,     [AT_WAIT].run = stage_wait,
+    [AT_DEDUP].run = stage_dedup,     [AT_SEND].run = stage_send,
+    [AT_RECORD].run = stage_record,
 };

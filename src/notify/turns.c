@@ -21,25 +21,30 @@
 #include "notify/notifier_int.h"
 
 enum {
-    ASK_MEMBERS_MAX = 32, /* in a larger mesh only the lender is asked, and nobody for a turn that failed */
+    ASK_MEMBERS_MAX =
+        32, /* in a larger mesh only the lender is asked, and nobody for a turn that failed */
     ASK_GAP_FIRST_MS = 100, /* between one question and the next, doubled each time */
     ASK_GAP_MAX_MS = 1600,
-    RETRY_LEAD_MS = 250, /* so long before a retry it is asked whether anybody is at it */
+    RETRY_LEAD_MS = 250,   /* so long before a retry it is asked whether anybody is at it */
     SLOW_FAILURE_MS = 250, /* a quicker one leaves a gap by the shortest back-off */
-    AWAKE_MS = 1500, /* after a pause, what was answered meanwhile has been read by then */
-    PATIENCE_FACTOR = 4, /* an answer that takes so many times longer than the slowest of late is overdue */
+    AWAKE_MS = 1500,       /* after a pause, what was answered meanwhile has been read by then */
+    PATIENCE_FACTOR =
+        4, /* an answer that takes so many times longer than the slowest of late is overdue */
 };
 
 /* Of the peer timeout. */
-static int64_t lead_ms(const struct notifier *nt) /* so long before its own time a run begins to ask */
+static int64_t lead_ms(
+    const struct notifier *nt) /* so long before its own time a run begins to ask */
 {
     return nt->options.peer_timeout_ms / 2;
 }
-static int64_t answer_ms(const struct notifier *nt) /* an answer may take so long, and holds so long: not 0 */
+static int64_t answer_ms(
+    const struct notifier *nt) /* an answer may take so long, and holds so long: not 0 */
 {
     return nt->options.peer_timeout_ms < 10 ? 1 : nt->options.peer_timeout_ms / 10;
 }
-static int64_t loan_ms(const struct notifier *nt) /* the lender waits at least so long for who has its turn */
+static int64_t loan_ms(
+    const struct notifier *nt) /* the lender waits at least so long for who has its turn */
 {
     return nt->options.peer_timeout_ms / 4;
 }
@@ -51,10 +56,11 @@ static mono_ms later(mono_ms a, mono_ms b)
 
 /* ---- How long a receiver takes ---- */
 
-struct way { /* to one integration's receiver, by its name: a reload mostly changes something else */
-    int64_t usual_ms; /* the slowest answer of late; 0: none yet */
+struct
+    way { /* to one integration's receiver, by its name: a reload mostly changes something else */
+    int64_t usual_ms;    /* the slowest answer of late; 0: none yet */
     mono_ms answered_at; /* the last one; 0: none yet */
-    bool hangs;       /* the last attempt was overdue */
+    bool hangs;          /* the last attempt was overdue */
 };
 
 static struct way *way_of(const struct notifier *nt, const struct run *r)
@@ -89,12 +95,16 @@ static int64_t clamp(int64_t v, int64_t low, int64_t high)
 static mono_ms overdue_at(const struct notifier *nt, const struct run *r)
 {
     const struct way *w = way_of(nt, r);
-    int64_t turn_ms = nt->options.peer_timeout_ms > 0 ? nt->options.peer_timeout_ms : OVERDUE_ALONE_MS;
-    int64_t usual_ms = w ? PATIENCE_FACTOR * w->usual_ms : 0, last_ms = clamp(usual_ms, turn_ms - turn_ms / 30, CLAIM_BOUND_MS);
+    int64_t turn_ms =
+        nt->options.peer_timeout_ms > 0 ? nt->options.peer_timeout_ms : OVERDUE_ALONE_MS;
+    int64_t usual_ms = w ? PATIENCE_FACTOR * w->usual_ms : 0,
+            last_ms = clamp(usual_ms, turn_ms - turn_ms / 30, CLAIM_BOUND_MS);
     mono_ms last = mono_add(r->sent_at, last_ms);
     if (w && w->hangs)
         return mono_add(r->sent_at, clamp(usual_ms, answer_ms(nt), last_ms));
-    return w && w->usual_ms ? mono_min(last, mono_add(later(r->sent_at, w->answered_at), clamp(usual_ms, turn_ms / 2, last_ms))) : last;
+    return w && w->usual_ms ? mono_min(last, mono_add(later(r->sent_at, w->answered_at),
+                                                      clamp(usual_ms, turn_ms / 2, last_ms)))
+                            : last;
 }
 
 static bool hangs(const struct notifier *nt, const struct run *r)
@@ -107,7 +117,10 @@ static bool hangs(const struct notifier *nt, const struct run *r)
 static bool is_answer(const struct notify_result *res)
 {
     static const bool said[SEND_REASONS] = {
-        [SEND_REASON_CLIENT] = true, [SEND_REASON_SERVER] = true, [SEND_REASON_AUTH] = true, [SEND_REASON_RATE_LIMITED] = true,
+        [SEND_REASON_CLIENT] = true,
+        [SEND_REASON_SERVER] = true,
+        [SEND_REASON_AUTH] = true,
+        [SEND_REASON_RATE_LIMITED] = true,
     };
     return res->verdict == SEND_DONE || said[res->reason];
 }
@@ -121,12 +134,14 @@ static void note_hang(struct stage_call *c, const struct run *r)
 }
 
 /* It ended without an answer before it was overdue, by the flush's deadline or the integration's timeout, and not quickly. */
-static bool was_silent(const struct notifier *nt, const struct run *r, const struct notify_result *res)
+static bool was_silent(const struct notifier *nt, const struct run *r,
+                       const struct notify_result *res)
 {
     const struct way *w = way_of(nt, r);
     double usual_ms = w ? (double)w->usual_ms : 0, took_ms = res->seconds * 1000;
     bool begun = atomic_load_explicit(&r->n->begun, memory_order_relaxed);
-    return begun && !r->slept && took_ms >= (double)loan_ms(nt) && took_ms >= PATIENCE_FACTOR * usual_ms;
+    return begun && !r->slept && took_ms >= (double)loan_ms(nt) &&
+           took_ms >= PATIENCE_FACTOR * usual_ms;
 }
 
 static void learn(struct stage_call *c, struct run *r, const struct notify_result *res)
@@ -138,7 +153,8 @@ static void learn(struct stage_call *c, struct run *r, const struct notify_resul
     }
     struct way *w = make_way(c->nt, r);
     w->answered_at = c->now;
-    int64_t took_ms = r->slept ? 0 : (int64_t)(res->seconds * 1000) + 1, faded_ms = w->usual_ms - w->usual_ms / 8;
+    int64_t took_ms = r->slept ? 0 : (int64_t)(res->seconds * 1000) + 1,
+            faded_ms = w->usual_ms - w->usual_ms / 8;
     w->usual_ms = took_ms > faded_ms ? took_ms : faded_ms;
     if (w->hangs)
         notify_notice(c->out, NOTIFY_NOTICE_ANSWERS_AGAIN, r->flush, r, STR_EMPTY);
@@ -152,14 +168,16 @@ static bool is_lender(const struct notifier *nt)
     return nt->lender == nt->members.self;
 }
 
-static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_t serial, uint32_t wait_ms, struct wire_time seen,
-                struct str to, struct notify_out *out)
+static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_t serial,
+                uint32_t wait_ms, struct wire_time seen, struct str to, struct notify_out *out)
 {
     ASSERT(!nt->alone && nt->members.self < nt->members.n);
     ASSERT(kind != CLAIM_YES || is_lender(nt)); /* U3 */
     struct notify_effect *e = notify_out_add(out, NOTIFY_CLAIM);
-    e->claim = (struct claim_message){ kind, key, arena_str(&out->arena, nt->members.v[nt->members.self].name), serial, wait_ms,
-                                       seen };
+    e->claim = (struct claim_message){
+        kind,   key,     arena_str(&out->arena, nt->members.v[nt->members.self].name),
+        serial, wait_ms, seen
+    };
     e->to = arena_str(&out->arena, to);
     counter_add(&nt->stats.claims_sent, 1);
 }
@@ -172,7 +190,8 @@ static uint32_t next_serial(struct notifier *nt)
 }
 
 /* Who is at it says "busy". */
-static void look_round(struct notifier *nt, uint64_t key, struct wire_time seen, struct notify_out *out)
+static void look_round(struct notifier *nt, uint64_t key, struct wire_time seen,
+                       struct notify_out *out)
 {
     if (nt->members.n <= ASK_MEMBERS_MAX)
         say(nt, CLAIM_DUE, key, next_serial(nt), 0, seen, STR_EMPTY, out);
@@ -195,7 +214,8 @@ int64_t notify_turns_ms(const struct notifier *nt, size_t place)
 mono_ms notify_turn_planned(const struct run *r)
 {
     const struct notifier *nt = r->flush->nt;
-    return mono_add(r->begun_at, notify_turns_ms(nt, r->place < nt->members.self ? r->place : nt->members.self));
+    return mono_add(r->begun_at,
+                    notify_turns_ms(nt, r->place < nt->members.self ? r->place : nt->members.self));
 }
 
 static mono_ms own_time(const struct run *r)
@@ -236,7 +256,8 @@ static void cancel(struct stage_call *c, struct run *r)
 static bool may_borrow(const struct stage_call *c, const struct run *r)
 {
     const struct notifier *nt = c->nt;
-    return nt->members.n <= ASK_MEMBERS_MAX && !hangs(nt, r) && claims_offered(nt->claims, c->now, r->claim, lead_ms(nt));
+    return nt->members.n <= ASK_MEMBERS_MAX && !hangs(nt, r) &&
+           claims_offered(nt->claims, c->now, r->claim, lead_ms(nt));
 }
 
 /* A new lender, or one after a pause: somebody else may have begun in its absence. */
@@ -265,7 +286,8 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
     if (is_lender(nt)) {
         if (recalls(nt, c->now, r->claim))
             look_round(nt, r->claim, notify_entry_time(nt, r->key), c->out);
-        at = later(later(own, claims_lent_until(nt->claims, r->claim)), later(r->offered_until, r->busy_until));
+        at = later(later(own, claims_lent_until(nt->claims, r->claim)),
+                   later(r->offered_until, r->busy_until));
     } else if (r->serial) {
         return c->now;
     } else if (mono_before(c->now, r->go_until)) {
@@ -295,7 +317,8 @@ static mono_ms silence_over(const struct run *r)
 {
     const struct notifier *nt = r->flush->nt;
     ASSERT(r->serial && nt->lender < nt->members.n);
-    bool may_be_gone = is_lender(nt) || nt->members.v[nt->lender].absent; /* nobody has to answer then */
+    bool may_be_gone =
+        is_lender(nt) || nt->members.v[nt->lender].absent; /* nobody has to answer then */
     int64_t wait_ms = may_be_gone ? answer_ms(nt) / 3 : answer_ms(nt);
     if (nt->lender_silent && !is_lender(nt))
         wait_ms = 0;
@@ -334,9 +357,11 @@ static void offer(struct stage_call *c, const struct run *r)
     bool to_all = nt->members.n <= ASK_MEMBERS_MAX;
     if (nt->alone)
         return;
-    claims_failed(nt->claims, c->now, r->claim, nt->members.v[nt->members.self].name, r->last_serial);
+    claims_failed(nt->claims, c->now, r->claim, nt->members.v[nt->members.self].name,
+                  r->last_serial);
     if (to_all || !is_lender(nt))
-        say(nt, CLAIM_FAIL, r->claim, r->last_serial, 0, WIRE_TIME_ZERO, to_all ? STR_EMPTY : lender_name(nt), c->out);
+        say(nt, CLAIM_FAIL, r->claim, r->last_serial, 0, WIRE_TIME_ZERO,
+            to_all ? STR_EMPTY : lender_name(nt), c->out);
 }
 
 /* The run's attempt has come to nothing. */
@@ -345,7 +370,8 @@ static void give_way(struct stage_call *c, const struct run *r)
     size_t others = c->nt->members.n - 1;
     offer(c, r);
     if (!c->nt->alone && c->now.ms - r->attempt_at.ms >= SLOW_FAILURE_MS)
-        claims_step_back(c->nt->claims, c->now, r->claim, others < TURNS_MAX ? (uint32_t)others : TURNS_MAX);
+        claims_step_back(c->nt->claims, c->now, r->claim,
+                         others < TURNS_MAX ? (uint32_t)others : TURNS_MAX);
 }
 
 mono_ms notify_turn_ask(struct stage_call *c, struct run *r)
@@ -378,7 +404,8 @@ mono_ms notify_turn_ask(struct stage_call *c, struct run *r)
 
 bool notify_turn_is_offered_first(const struct stage_call *c, const struct run *r)
 {
-    return !c->nt->alone && is_lender(c->nt) && !r->tries && !r->offered_until.ms && hangs(c->nt, r);
+    return !c->nt->alone && is_lender(c->nt) && !r->tries && !r->offered_until.ms &&
+           hangs(c->nt, r);
 }
 
 void notify_turn_begin(struct stage_call *c, struct run *r)
@@ -397,7 +424,8 @@ static void give_up_in_time(struct stage_call *c, struct run *r)
 {
     ASSERT(r->attempt && r->overdue);
     const mono_ms planned = notify_turn_planned(r);
-    if (r->given_up || r->called_off || r->flush->abandoned || planned.ms - r->attempt_at.ms <= c->nt->options.peer_timeout_ms)
+    if (r->given_up || r->called_off || r->flush->abandoned ||
+        planned.ms - r->attempt_at.ms <= c->nt->options.peer_timeout_ms)
         return;
     r->given_up = !mono_before(c->now, planned);
     if (r->given_up)
@@ -475,8 +503,9 @@ static bool goes_before(const struct notifier *nt, mono_ms now, const struct cla
     if (str_cmp(members->v[members->self].name, m->holder) > 0)
         return false;
     for (const struct run *t = map64_get(&nt->by_claim, m->key); t; t = t->same)
-        if (!t->over && !t->attempt && (mono_before(now, t->go_until) ||
-                                        (t->serial && !mono_before(mono_add(now, RETRY_LEAD_MS), own_time(t)))))
+        if (!t->over && !t->attempt &&
+            (mono_before(now, t->go_until) ||
+             (t->serial && !mono_before(mono_add(now, RETRY_LEAD_MS), own_time(t)))))
             return true;
     return false;
 }
@@ -488,17 +517,20 @@ static int64_t loan_for(const struct notifier *nt, uint64_t key)
     return clamp(w ? PATIENCE_FACTOR * w->usual_ms : 0, loan_ms(nt), CLAIM_BOUND_MS);
 }
 
-static void answer(struct notifier *nt, mono_ms now, const struct claim_message *m, struct notify_out *out)
+static void answer(struct notifier *nt, mono_ms now, const struct claim_message *m,
+                   struct notify_out *out)
 {
     buf_reset(&nt->text);
     if (nflog_newer(nt->log, m->key, m->seen, &nt->text)) {
-        notify_out_add(out, NOTIFY_RECORD_AGAIN)->bytes = arena_str(&out->arena, buf_view(&nt->text));
+        notify_out_add(out, NOTIFY_RECORD_AGAIN)->bytes =
+            arena_str(&out->arena, buf_view(&nt->text));
         return;
     }
     mono_ms until = trying_until(nt, m->key);
     if (is_lender(nt) && !mono_before(now, until)) {
         bool doubts = recalls(nt, now, m->key) || is_back(nt, now);
-        bool free = !doubts && (m->kind == CLAIM_DUE || claims_offered(nt->claims, now, m->key, lead_ms(nt)));
+        bool free = !doubts &&
+                    (m->kind == CLAIM_DUE || claims_offered(nt->claims, now, m->key, lead_ms(nt)));
         if (free && claims_lend(nt->claims, now, m, loan_for(nt, m->key))) {
             say(nt, CLAIM_YES, m->key, m->serial, 0, WIRE_TIME_ZERO, m->holder, out);
             return;
@@ -507,10 +539,13 @@ static void answer(struct notifier *nt, mono_ms now, const struct claim_message 
         if (doubts)
             look_round(nt, m->key, m->seen, out);
     } else if (!mono_before(now, until) && goes_before(nt, now, m)) {
-        until = mono_add(now, 2 * ASK_GAP_FIRST_MS); /* before the question after that is over, it is trying, and says so */
+        until = mono_add(
+            now,
+            2 * ASK_GAP_FIRST_MS); /* before the question after that is over, it is trying, and says so */
     }
     if (mono_before(now, until))
-        say(nt, CLAIM_BUSY, m->key, m->serial, (uint32_t)clamp(until.ms - now.ms, 0, CLAIM_WAIT_MAX), WIRE_TIME_ZERO, m->holder, out);
+        say(nt, CLAIM_BUSY, m->key, m->serial,
+            (uint32_t)clamp(until.ms - now.ms, 0, CLAIM_WAIT_MAX), WIRE_TIME_ZERO, m->holder, out);
 }
 
 static void hear_answer(struct notifier *nt, mono_ms now, const struct claim_message *m)
@@ -522,7 +557,8 @@ static void hear_answer(struct notifier *nt, mono_ms now, const struct claim_mes
         if (!t->serial || t->serial != m->serial)
             continue;
         t->serial = 0;
-        t->go_until = m->kind == CLAIM_YES ? mono_add(later(now, earliest(t)), answer_ms(nt)) : (mono_ms){ 0 };
+        t->go_until = m->kind == CLAIM_YES ? mono_add(later(now, earliest(t)), answer_ms(nt))
+                                           : (mono_ms){ 0 };
         t->busy_until = m->kind == CLAIM_BUSY ? mono_add(now, m->wait_ms) : (mono_ms){ 0 };
     }
 }
@@ -542,7 +578,8 @@ static bool is_other_member(const struct notifier *nt, struct str name)
     return false;
 }
 
-void notifier_hear_claim(struct notifier *nt, mono_ms now, const struct claim_message *m, struct notify_out *out)
+void notifier_hear_claim(struct notifier *nt, mono_ms now, const struct claim_message *m,
+                         struct notify_out *out)
 {
     if (nt->alone || !is_other_member(nt, m->holder))
         return;

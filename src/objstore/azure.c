@@ -5,26 +5,30 @@
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "http/url.h"
-#include "json/xml.h"
 #include "model/config_types.h"
+#include "json/xml.h"
 
 #define API_VERSION "2021-12-02"
 
 /* ---- the configuration ---- */
 
 static const struct bind reader_fields[] = {
-    BIND_I64(struct azure_reader_config, max_retry_requests, "max_retry_requests", "Accepted; a read is tried again like any request."),
+    BIND_I64(struct azure_reader_config, max_retry_requests, "max_retry_requests",
+             "Accepted; a read is tried again like any request."),
 };
-static const struct bind_type reader_bind = BIND_TYPE("azure.ReaderConfig", struct azure_reader_config, reader_fields);
+static const struct bind_type reader_bind =
+    BIND_TYPE("azure.ReaderConfig", struct azure_reader_config, reader_fields);
 
-#define TIME(field_, doc_) BIND_SCALAR(struct azure_pipeline_config, field_##_ms, #field_, doc_, &duration_scalar)
+#define TIME(field_, doc_)                                                                         \
+    BIND_SCALAR(struct azure_pipeline_config, field_##_ms, #field_, doc_, &duration_scalar)
 static const struct bind pipeline_fields[] = {
     BIND_I64(struct azure_pipeline_config, max_tries, "max_tries", "In the place of max_retries."),
     TIME(try_timeout, "In the place of http_config's response_header_timeout."),
     TIME(retry_delay, "The first pause between tries."),
     TIME(max_retry_delay, "The longest."),
 };
-static const struct bind_type pipeline_bind = BIND_TYPE("azure.PipelineConfig", struct azure_pipeline_config, pipeline_fields);
+static const struct bind_type pipeline_bind =
+    BIND_TYPE("azure.PipelineConfig", struct azure_pipeline_config, pipeline_fields);
 
 #define TEXT(field_, doc_)   BIND_STR(struct azure_config, field_, #field_, doc_)
 #define SECRET(field_, doc_) BIND_SECRET(struct azure_config, field_, #field_, doc_)
@@ -35,14 +39,17 @@ static const struct bind fields[] = {
     TEXT(storage_account, "The account's name."),
     SECRET(storage_account_key, "Its key."),
     SECRET(storage_connection_string, "Its address, with a key or a shared access signature."),
-    BIND_BOOL(struct azure_config, storage_create_container, "storage_create_container", "Make the container if it is not there.", .fallback = "true"),
+    BIND_BOOL(struct azure_config, storage_create_container, "storage_create_container",
+              "Make the container if it is not there.", .fallback = "true"),
     TEXT(container, "The container's name."),
     TEXT(endpoint, "What follows the account in the host's name; empty: blob.core.windows.net."),
     TEXT(user_assigned_id, "The client id of a managed identity."),
-    BIND_I64(struct azure_config, max_retries, "max_retries", "How often a request is tried again; 0: 10 times."),
+    BIND_I64(struct azure_config, max_retries, "max_retries",
+             "How often a request is tried again; 0: 10 times."),
     BIND_OBJECT(struct azure_config, reader_config, "reader_config", "Reads.", &reader_bind),
     BIND_OBJECT(struct azure_config, pipeline_config, "pipeline_config", "Tries.", &pipeline_bind),
-    BIND_OBJECT(struct azure_config, http_config, "http_config", "How HTTP is done.", &rest_http_bind),
+    BIND_OBJECT(struct azure_config, http_config, "http_config", "How HTTP is done.",
+                &rest_http_bind),
     TEXT(msi_resource, "Accepted; tokens are always for storage."),
 };
 const struct bind_type azure_config_bind = BIND_TYPE("azure.Config", struct azure_config, fields);
@@ -54,9 +61,12 @@ static bool check(const struct azure_config *c, struct err *err)
     if (!c->storage_account.n || !c->container.n)
         return err_set(err, ERR_INVALID, "an AZURE bucket needs storage_account and container");
     if (principal != 0 && principal != 3)
-        return err_set(err, ERR_INVALID, "a service principal needs all of az_tenant_id, client_id and client_secret");
+        return err_set(
+            err, ERR_INVALID,
+            "a service principal needs all of az_tenant_id, client_id and client_secret");
     if (keys > 1)
-        return err_set(err, ERR_INVALID, "give storage_account_key or storage_connection_string, not both");
+        return err_set(err, ERR_INVALID,
+                       "give storage_account_key or storage_connection_string, not both");
     if (c->user_assigned_id.n && (keys || principal))
         return err_set(err, ERR_INVALID, "user_assigned_id goes with no other credentials");
     if (c->pipeline_config.max_tries < 0 || c->reader_config.max_retry_requests < 0)
@@ -78,16 +88,20 @@ static struct str setting(struct str rest, const char *name, struct str fallback
 
 static struct str service_url(struct arena *a, const struct azure_config *c, struct str account)
 {
-    const struct str text = c->storage_connection_string, whole = setting(text, "BlobEndpoint", STR_EMPTY);
-    const struct str scheme = setting(text, "DefaultEndpointsProtocol", STR("https")), suffix = setting(text, "EndpointSuffix", STR("core.windows.net"));
+    const struct str text = c->storage_connection_string,
+                     whole = setting(text, "BlobEndpoint", STR_EMPTY);
+    const struct str scheme = setting(text, "DefaultEndpointsProtocol", STR("https")),
+                     suffix = setting(text, "EndpointSuffix", STR("core.windows.net"));
     if (whole.n)
         return str_trim_set(whole, STR("/"));
     if (c->endpoint.n && !text.n)
         return arena_printf(a, "https://%.*s.%.*s", STR_ARG(account), STR_ARG(c->endpoint));
-    return arena_printf(a, "%.*s://%.*s.blob.%.*s", STR_ARG(scheme), STR_ARG(account), STR_ARG(suffix));
+    return arena_printf(a, "%.*s://%.*s.blob.%.*s", STR_ARG(scheme), STR_ARG(account),
+                        STR_ARG(suffix));
 }
 
-bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_place *out, struct err *err)
+bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_place *out,
+                    struct err *err)
 {
     const struct str text = c->storage_connection_string;
     struct buf key = { 0 }, url = { 0 };
@@ -98,18 +112,24 @@ bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_
     buf_byte(&url, '/');
     http_uri_encode(&url, c->container, true);
     out->url = arena_str_take(a, &url);
-    const bool decoded = base64_decode(setting(text, "AccountKey", c->storage_account_key), BASE64_STD, &key);
+    const bool decoded =
+        base64_decode(setting(text, "AccountKey", c->storage_account_key), BASE64_STD, &key);
     out->key = arena_str_take(a, &key);
-    out->sas = out->key.n ? STR_EMPTY : str_trim_set(setting(text, "SharedAccessSignature", STR_EMPTY), STR("?"));
+    out->sas = out->key.n
+                   ? STR_EMPTY
+                   : str_trim_set(setting(text, "SharedAccessSignature", STR_EMPTY), STR("?"));
     if (!decoded)
         return err_set(err, ERR_INVALID, "the key of the storage account is not base64");
-    return !text.n || out->key.n || out->sas.n || err_set(err, ERR_INVALID, "storage_connection_string has neither AccountKey nor SharedAccessSignature");
+    return !text.n || out->key.n || out->sas.n ||
+           err_set(err, ERR_INVALID,
+                   "storage_connection_string has neither AccountKey nor SharedAccessSignature");
 }
 
 /* ---- requests ---- */
 
 /* The path, and a line for each parameter. */
-static bool write_resource(struct buf *b, struct arena *a, struct str account, struct str url, struct err *err)
+static bool write_resource(struct buf *b, struct arena *a, struct str account, struct str url,
+                           struct err *err)
 {
     struct http_url u;
     struct str pair;
@@ -128,7 +148,8 @@ static bool write_resource(struct buf *b, struct arena *a, struct str account, s
 
 /* "Shared Key": the method, a line for each of eleven standard headers, of which two are ever sent, those of Microsoft, which are all that q has
  * so far, and the resource. */
-static bool sign(struct arena *a, const struct azure_place *p, const struct rest_ask *ask, struct str md5, struct rest_request *q, struct err *err)
+static bool sign(struct arena *a, const struct azure_place *p, const struct rest_ask *ask,
+                 struct str md5, struct rest_request *q, struct err *err)
 {
     struct buf text = { 0 };
     uint8_t mac[SHA256_BYTES];
@@ -142,12 +163,13 @@ static bool sign(struct arena *a, const struct azure_place *p, const struct rest
     hmac_sha256(p->key, buf_view(&text), mac);
     buf_deinit(&text);
     const struct str signature = rest_base64(a, str_of((const char *)mac, sizeof mac));
-    rest_header(q, STR("Authorization"), arena_printf(a, "SharedKey %.*s:%.*s", STR_ARG(p->account), STR_ARG(signature)));
+    rest_header(q, STR("Authorization"),
+                arena_printf(a, "SharedKey %.*s:%.*s", STR_ARG(p->account), STR_ARG(signature)));
     return ok;
 }
 
-bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now, const struct rest_ask *ask, struct rest_request *out,
-                   struct err *err)
+bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now,
+                   const struct rest_ask *ask, struct rest_request *out, struct err *err)
 {
     const struct str md5 = ask->body.n ? rest_body_md5(a, ask) : STR_EMPTY;
     struct buf url = { 0 };
@@ -192,33 +214,40 @@ struct str azure_list_query(struct arena *a, struct str folder, bool recursive, 
 
 static int by_name(const void *x, const void *y)
 {
-    return str_cmp(((const struct bucket_object *)x)->name, ((const struct bucket_object *)y)->name);
+    return str_cmp(((const struct bucket_object *)x)->name,
+                   ((const struct bucket_object *)y)->name);
 }
 
 /* Appends what a child of <Blobs> names, unless it is a blob that stands for a folder. */
-static bool read_entry(const struct xml_node *entry, struct bucket_object *v, size_t *n, struct err *err)
+static bool read_entry(const struct xml_node *entry, struct bucket_object *v, size_t *n,
+                       struct err *err)
 {
     const struct xml_node *properties = xml_child(entry, "Properties");
-    struct bucket_object o = { .name = xml_text(entry, "Name"), .modified_ms = rest_date_ms(xml_text(properties, "Last-Modified")) };
+    struct bucket_object o = { .name = xml_text(entry, "Name"),
+                               .modified_ms = rest_date_ms(xml_text(properties, "Last-Modified")) };
     if (str_eq(entry->name, STR("Blob"))) {
-        if (str_ends(o.name, STR("/")) || str_eq(xml_text(properties, "ResourceType"), STR("directory")))
+        if (str_ends(o.name, STR("/")) ||
+            str_eq(xml_text(properties, "ResourceType"), STR("directory")))
             return true;
         if (!num_parse_u64(xml_text(properties, "Content-Length"), 10, &o.size_bytes))
-            return err_set(err, ERR_INVALID, "the list of objects has no size of %.*s", STR_ARG(o.name));
+            return err_set(err, ERR_INVALID, "the list of objects has no size of %.*s",
+                           STR_ARG(o.name));
     }
     if (o.name.n)
         v[(*n)++] = o;
     return true;
 }
 
-bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg, struct str *after, struct err *err)
+bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg,
+                     struct str *after, struct err *err)
 {
     const struct xml_node *top = xml_parse(a, xml, err), *blobs = xml_child(top, "Blobs");
     size_t entries = 0, n = 0;
     if (!top)
         return err_wrap(err, "list of objects");
     if (!blobs)
-        return err_set(err, ERR_INVALID, "the server answers a list with <%.*s> and no <Blobs>", STR_ARG(top->name));
+        return err_set(err, ERR_INVALID, "the server answers a list with <%.*s> and no <Blobs>",
+                       STR_ARG(top->name));
     for (const struct xml_node *e = blobs->first; e; e = e->next)
         entries++;
     struct bucket_object *v = arena_alloc_array(a, entries, sizeof *v);

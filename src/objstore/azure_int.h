@@ -14,7 +14,8 @@ struct azure_pipeline_config {
 };
 struct azure_config {
     struct str storage_account, container, endpoint;
-    struct str storage_account_key, storage_connection_string, az_tenant_id, client_id, client_secret, user_assigned_id, msi_resource;
+    struct str storage_account_key, storage_connection_string, az_tenant_id, client_id,
+        client_secret, user_assigned_id, msi_resource;
     bool storage_create_container;
     int64_t max_retries;
     struct azure_reader_config reader_config;
@@ -30,13 +31,16 @@ struct azure_place {
     struct str sas; /* a query */
 };
 /* In the arena, or borrowed from the configuration. ERR_INVALID says what is wrong with that, and shows no secret. */
-MUST_CHECK bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_place *out, struct err *err);
+MUST_CHECK bool azure_place_of(struct arena *a, const struct azure_config *c,
+                               struct azure_place *out, struct err *err);
 
-MUST_CHECK bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now, const struct rest_ask *ask, struct rest_request *out,
+MUST_CHECK bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now,
+                              const struct rest_ask *ask, struct rest_request *out,
                               struct err *err);
 /* As s3_list_query() and s3_list_page(). */
 struct str azure_list_query(struct arena *a, struct str folder, bool recursive, struct str after);
-MUST_CHECK bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg, struct str *after, struct err *err);
+MUST_CHECK bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg,
+                                struct str *after, struct err *err);
 /* The query that stores part i of an upload, and the body that joins the first n. */
 struct str azure_part_query(struct arena *a, size_t i);
 struct str azure_join_body(struct arena *a, size_t n);

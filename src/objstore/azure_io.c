@@ -20,7 +20,8 @@ static struct azure_bucket *azure_of(struct rest_bucket *r)
     return container_of(r, struct azure_bucket, rest);
 }
 
-static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask, struct rest_request *out, struct err *err)
+static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+                    struct rest_request *out, struct err *err)
 {
     return azure_request(a, &azure_of(r)->place, clock_wall(), ask, out, err);
 }
@@ -31,18 +32,22 @@ static bool make_container(struct rest_bucket *r, struct arena *a)
     struct rest_ask ask = { .method = "GET", .query = STR("restype=container") };
     struct rest_answer answer;
     struct err ignored;
-    if (!azure_of(r)->config->storage_create_container || rest_send(r, a, &ask, &answer, &ignored) || answer.status == 403)
+    if (!azure_of(r)->config->storage_create_container ||
+        rest_send(r, a, &ask, &answer, &ignored) || answer.status == 403)
         return true;
     ask.method = "PUT";
-    return answer.status == 404 && (rest_send(r, a, &ask, &answer, &ignored) || answer.status == 409);
+    return answer.status == 404 &&
+           (rest_send(r, a, &ask, &answer, &ignored) || answer.status == 409);
 }
 
-static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct str *after,
-                      struct err *err)
+static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive,
+                      bucket_visit *visit, void *arg, struct str *after, struct err *err)
 {
-    const struct rest_ask ask = { .method = "GET", .query = azure_list_query(a, folder, recursive, *after) };
+    const struct rest_ask ask = { .method = "GET",
+                                  .query = azure_list_query(a, folder, recursive, *after) };
     struct rest_answer answer;
-    return rest_send(r, a, &ask, &answer, err) && azure_list_page(a, answer.body, visit, arg, after, err);
+    return rest_send(r, a, &ask, &answer, err) &&
+           azure_list_page(a, answer.body, visit, arg, after, err);
 }
 
 static struct str part_query(struct rest_upload *u, size_t i)
@@ -52,7 +57,10 @@ static struct str part_query(struct rest_upload *u, size_t i)
 
 static bool join_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = { .method = "PUT", .name = u->name, .query = STR("comp=blocklist"), .body = azure_join_body(&u->arena, u->count) };
+    const struct rest_ask ask = { .method = "PUT",
+                                  .name = u->name,
+                                  .query = STR("comp=blocklist"),
+                                  .body = azure_join_body(&u->arena, u->count) };
     return rest_send(r, &u->arena, &ask, NULL, err);
 }
 
@@ -76,8 +84,10 @@ static const struct rest_dialect dialect = {
 static struct bearer *bearer_of(struct azure_bucket *z, struct fs *fs)
 {
     const struct azure_config *c = z->config;
-    z->identity = (struct azuread_identity){ .client_id = c->client_id.n ? c->client_id : c->user_assigned_id, .tenant_id = c->az_tenant_id,
-                                             .client_secret = c->client_secret };
+    z->identity =
+        (struct azuread_identity){ .client_id = c->client_id.n ? c->client_id : c->user_assigned_id,
+                                   .tenant_id = c->az_tenant_id,
+                                   .client_secret = c->client_secret };
     z->entra.scope = STR("https://storage.azure.com/.default");
     if (c->client_id.n)
         z->entra.oauth = &z->identity;
@@ -88,7 +98,8 @@ static struct bearer *bearer_of(struct azure_bucket *z, struct fs *fs)
     return bearer_new(&z->entra, NULL, z->rest.blocking, fs);
 }
 
-struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, struct str user_agent, struct err *err)
+struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, struct str user_agent,
+                                struct err *err)
 {
     const struct azure_pipeline_config *tries = &c->pipeline_config;
     struct azure_bucket *z = MEM_NEW(struct azure_bucket);

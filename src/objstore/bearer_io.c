@@ -44,14 +44,22 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return ok;
 }
 
-static bool ask(struct bearer *t, struct arena *a, const struct token_request *q, const _Atomic bool *stop, struct oauth_token *token, struct err *err)
+static bool ask(struct bearer *t, struct arena *a, const struct token_request *q,
+                const _Atomic bool *stop, struct oauth_token *token, struct err *err)
 {
-    const struct http_header form = { STR("Content-Type"), STR("application/x-www-form-urlencoded") };
+    const struct http_header form = { STR("Content-Type"),
+                                      STR("application/x-www-form-urlencoded") };
     const struct http_client_config http = { .proxy.proxy_from_environment = !q->machine };
     struct buf body = { 0 };
     struct http_ending end;
-    struct http_call call = { .method = q->form.n ? STR("POST") : STR("GET"), .url = q->url, .body = q->form, .headers = q->machine ? &q->more : &form,
-                              .headers_count = 1, .config = &http, .timeout_ms = TIMEOUT_MS, .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
+    struct http_call call = { .method = q->form.n ? STR("POST") : STR("GET"),
+                              .url = q->url,
+                              .body = q->form,
+                              .headers = q->machine ? &q->more : &form,
+                              .headers_count = 1,
+                              .config = &http,
+                              .timeout_ms = TIMEOUT_MS,
+                              .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
                               .body_into = &body };
     const bool ended = http_blocking_ask(t->blocking, &call, stop, &end);
     const struct str answer = arena_str_take(a, &body);
@@ -69,16 +77,24 @@ static bool renew(struct bearer *t, struct arena *a, const _Atomic bool *stop, s
     struct token_request q;
     struct oauth_token token = { 0 };
     crypto_random(id, sizeof id);
-    const struct token_world w = { a, clock_wall(), rest_base64(a, str_of((const char *)id, sizeof id)), &machine, environment, read_file };
-    if (!(t->entra ? token_request_azure(&w, t->entra, &q, err) : token_request_google(&w, t->google, &q, err)) || !ask(t, a, &q, stop, &token, err))
+    const struct token_world w = {
+        a,        clock_wall(), rest_base64(a, str_of((const char *)id, sizeof id)),
+        &machine, environment,  read_file
+    };
+    if (!(t->entra ? token_request_azure(&w, t->entra, &q, err)
+                   : token_request_google(&w, t->google, &q, err)) ||
+        !ask(t, a, &q, stop, &token, err))
         return false;
     buf_reset(&t->authorization);
     buf_str(&t->authorization, token.authorization);
-    t->until = mono_add(clock_mono(), (token.lifetime_ms < LIFETIME_MAX_MS ? token.lifetime_ms : LIFETIME_MAX_MS) - OAUTH_EXPIRY_DELTA_MS);
+    t->until = mono_add(
+        clock_mono(), (token.lifetime_ms < LIFETIME_MAX_MS ? token.lifetime_ms : LIFETIME_MAX_MS) -
+                          OAUTH_EXPIRY_DELTA_MS);
     return true;
 }
 
-bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop, struct str *authorization, struct err *err)
+bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop,
+                struct str *authorization, struct err *err)
 {
     struct err why = { 0 };
     bool ok = true;
@@ -93,7 +109,8 @@ bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop, str
     return ok || err_set(err, why.code, "could not get a token: %s", why.text);
 }
 
-struct bearer *bearer_new(const struct azuread_config *entra, const struct google_identity *google, struct http_blocking *blocking, struct fs *fs)
+struct bearer *bearer_new(const struct azuread_config *entra, const struct google_identity *google,
+                          struct http_blocking *blocking, struct fs *fs)
 {
     struct bearer *t = MEM_NEW(struct bearer);
     *t = (struct bearer){ .entra = entra, .google = google, .blocking = blocking, .fs = fs };

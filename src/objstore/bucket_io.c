@@ -6,9 +6,19 @@
 #include "io/clock_io.h"
 
 /* As upstream names them. */
-enum operation { OP_GET, OP_GET_RANGE, OP_EXISTS, OP_ATTRIBUTES, OP_UPLOAD, OP_DELETE, OP_ITER, OPERATIONS };
+enum operation {
+    OP_GET,
+    OP_GET_RANGE,
+    OP_EXISTS,
+    OP_ATTRIBUTES,
+    OP_UPLOAD,
+    OP_DELETE,
+    OP_ITER,
+    OPERATIONS
+};
 static const struct str operation_names[OPERATIONS] = {
-    STR_INIT("get"), STR_INIT("get_range"), STR_INIT("exists"), STR_INIT("attributes"), STR_INIT("upload"), STR_INIT("delete"), STR_INIT("iter"),
+    STR_INIT("get"),    STR_INIT("get_range"), STR_INIT("exists"), STR_INIT("attributes"),
+    STR_INIT("upload"), STR_INIT("delete"),    STR_INIT("iter"),
 };
 
 struct bucket_stats {
@@ -17,21 +27,28 @@ struct bucket_stats {
     struct histogram *took[OPERATIONS];
     struct gauge *uploaded;
 };
-static const double duration_bounds[] = { 0.001, 0.01, 0.1, 0.3, 0.6, 1, 3, 6, 9, 20, 30, 60, 90, 120 };
+static const double duration_bounds[] = { 0.001, 0.01, 0.1, 0.3, 0.6, 1,  3,
+                                          6,     9,    20,  30,  60,  90, 120 };
 static const struct metric_desc descs[] = {
     METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_objstore_bucket_operations_total",
                "Object storage operations started, by kind.", "bucket,operation"),
-    METRIC_VEC(COUNTER, struct bucket_stats, failures, "thanos_objstore_bucket_operation_failures_total",
-               "Object storage operations that ended in an unexpected error. A missing object does not count.", "bucket,operation"),
-    METRIC_HIST_VEC(struct bucket_stats, durations, "thanos_objstore_bucket_operation_duration_seconds",
-                    "Time that a successful object storage operation took.",
-                    "bucket,operation", duration_bounds),
-    METRIC_VEC(GAUGE, struct bucket_stats, last_upload, "thanos_objstore_bucket_last_successful_upload_time",
+    METRIC_VEC(COUNTER, struct bucket_stats, failures,
+               "thanos_objstore_bucket_operation_failures_total",
+               "Object storage operations that ended in an unexpected error. A missing object does "
+               "not count.",
+               "bucket,operation"),
+    METRIC_HIST_VEC(struct bucket_stats, durations,
+                    "thanos_objstore_bucket_operation_duration_seconds",
+                    "Time that a successful object storage operation took.", "bucket,operation",
+                    duration_bounds),
+    METRIC_VEC(GAUGE, struct bucket_stats, last_upload,
+               "thanos_objstore_bucket_last_successful_upload_time",
                "Unix time at which an object was last written to the bucket.", "bucket"),
 };
 /* As guides for older versions of Thanos ask for it. */
 static const struct metric_desc old_names[] = {
-    METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_store_bucket_operations_total", "Older name of thanos_objstore_bucket_operations_total.", "bucket,operation"),
+    METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_store_bucket_operations_total",
+               "Older name of thanos_objstore_bucket_operations_total.", "bucket,operation"),
 };
 
 void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct str name)
@@ -87,18 +104,22 @@ static bool end(struct call *c, enum operation op, bool ok, const struct err *er
     return ok;
 }
 
-bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                struct err *err)
 {
     struct call c;
     enum operation op = at == 0 && n == BUCKET_TO_END ? OP_GET : OP_GET_RANGE;
-    return begin(&c, b, name, err) && end(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
+    return begin(&c, b, name, err) &&
+           end(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
 }
 
-bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                     struct err *err)
 {
     struct call c;
     struct fs_file *file;
-    if (!begin(&c, b, name, err) || !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err)) {
+    if (!begin(&c, b, name, err) ||
+        !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err)) {
         buf_deinit(&c.memory);
         return false;
     }
@@ -127,10 +148,12 @@ bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err 
     return begin(&c, b, name, err) && end(&c, OP_UPLOAD, b->ops->put(b, c.name, bytes, err), err);
 }
 
-bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                     struct err *err)
 {
     struct call c;
-    return begin(&c, b, name, err) && end(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
+    return begin(&c, b, name, err) &&
+           end(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
 }
 
 bool bucket_remove(struct bucket *b, struct str name, struct err *err)
@@ -155,7 +178,8 @@ static bool without_prefix(void *arg, const struct bucket_object *o, struct err 
     return l->visit(l->arg, &own, err);
 }
 
-bool bucket_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+bool bucket_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err)
 {
     struct call c;
     struct listing l = { b->prefix.n, visit, arg };

@@ -25,14 +25,16 @@ static struct str path_of(const struct folder_bucket *f, struct buf *path, struc
     return buf_view(path);
 }
 
-static bool copy(struct bucket *b, struct fs *from, struct fs_file *source, struct fs *to, struct fs_file *target, struct err *err)
+static bool copy(struct bucket *b, struct fs *from, struct fs_file *source, struct fs *to,
+                 struct fs_file *target, struct err *err)
 {
     char *piece = mem_alloc(PIECE_BYTES);
     size_t got = 1;
     bool ok = true;
     for (uint64_t at = 0; ok && got; at += got) {
         ok = !atomic_load(&b->stopped) || err_set(err, ERR_CANCELLED, "stopped");
-        ok = ok && from->read(from, source, at, piece, PIECE_BYTES, &got, err) && (got == 0 || to->write(to, target, at, piece, got, err));
+        ok = ok && from->read(from, source, at, piece, PIECE_BYTES, &got, err) &&
+             (got == 0 || to->write(to, target, at, piece, got, err));
     }
     mem_free(piece);
     return ok;
@@ -40,7 +42,8 @@ static bool copy(struct bucket *b, struct fs *from, struct fs_file *source, stru
 
 /* ---- reading ---- */
 
-static bool read_range(struct folder_bucket *f, struct fs_file *file, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+static bool read_range(struct folder_bucket *f, struct fs_file *file, uint64_t at, uint64_t n,
+                       struct buf *out, struct err *err)
 {
     uint64_t size;
     if (!f->fs->size(f->fs, file, &size, err))
@@ -63,7 +66,8 @@ static bool read_range(struct folder_bucket *f, struct fs_file *file, uint64_t a
     return true;
 }
 
-static bool folder_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+static bool folder_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                       struct err *err)
 {
     struct folder_bucket *f = folder_of(b);
     struct buf path = { 0 };
@@ -77,7 +81,8 @@ static bool folder_get(struct bucket *b, struct str name, uint64_t at, uint64_t 
     return ok;
 }
 
-static bool folder_get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into, struct err *err)
+static bool folder_get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
+                            struct err *err)
 {
     struct folder_bucket *f = folder_of(b);
     struct buf path = { 0 };
@@ -126,7 +131,8 @@ static bool make_folder(struct fs *fs, struct str path, struct err *err)
 }
 
 /* Opens the file beside the object's place; its path is in *part. */
-static bool begin(struct folder_bucket *f, struct str name, struct buf *part, struct fs_file **file, struct err *err)
+static bool begin(struct folder_bucket *f, struct str name, struct buf *part, struct fs_file **file,
+                  struct err *err)
 {
     path_of(f, part, name);
     if (!make_folder(f->fs, parent_of(buf_view(part)), err))
@@ -135,7 +141,8 @@ static bool begin(struct folder_bucket *f, struct str name, struct buf *part, st
     return f->fs->open(f->fs, buf_view(part), FS_WRITE | FS_CREATE | FS_TRUNCATE, file, err);
 }
 
-static bool end(struct folder_bucket *f, struct str part, struct fs_file *file, bool ok, struct err *err)
+static bool end(struct folder_bucket *f, struct str part, struct fs_file *file, bool ok,
+                struct err *err)
 {
     struct err ignored;
     ok = ok && f->fs->sync(f->fs, file, err);
@@ -152,20 +159,23 @@ static bool folder_put(struct bucket *b, struct str name, struct str bytes, stru
     struct folder_bucket *f = folder_of(b);
     struct buf part = { 0 };
     struct fs_file *file;
-    bool ok = begin(f, name, &part, &file, err) &&
-              end(f, buf_view(&part), file, f->fs->write(f->fs, file, 0, bytes.p, bytes.n, err), err);
+    bool ok =
+        begin(f, name, &part, &file, err) &&
+        end(f, buf_view(&part), file, f->fs->write(f->fs, file, 0, bytes.p, bytes.n, err), err);
     buf_deinit(&part);
     return ok;
 }
 
-static bool folder_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+static bool folder_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                            struct err *err)
 {
     struct folder_bucket *f = folder_of(b);
     struct buf part = { 0 };
     struct fs_file *source, *file;
     if (!fs->open(fs, path, FS_READ, &source, err))
         return false;
-    bool ok = begin(f, name, &part, &file, err) && end(f, buf_view(&part), file, copy(b, fs, source, f->fs, file, err), err);
+    bool ok = begin(f, name, &part, &file, err) &&
+              end(f, buf_view(&part), file, copy(b, fs, source, f->fs, file, err), err);
     fs->close(fs, source);
     buf_deinit(&part);
     return ok;
@@ -188,7 +198,8 @@ static bool folder_remove(struct bucket *b, struct str name, struct err *err)
 
 /* ---- lists ---- */
 
-static bool show(struct folder_bucket *f, struct str name, struct buf *path, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+static bool show(struct folder_bucket *f, struct str name, struct buf *path, bool recursive,
+                 bucket_visit *visit, void *arg, struct err *err)
 {
     struct fs_stat st;
     struct err why;
@@ -200,13 +211,15 @@ static bool show(struct folder_bucket *f, struct str name, struct buf *path, boo
         return f->base.ops->list(&f->base, name, true, visit, arg, err);
     struct buf text = { 0 };
     buf_printf(&text, "%.*s%s", STR_ARG(name), st.is_dir ? "/" : "");
-    bool ok = visit(arg, &(struct bucket_object){ buf_view(&text), st.is_dir ? 0 : st.size_bytes, st.mtime_ms }, err);
+    bool ok = visit(
+        arg, &(struct bucket_object){ buf_view(&text), st.is_dir ? 0 : st.size_bytes, st.mtime_ms },
+        err);
     buf_deinit(&text);
     return ok;
 }
 
-static bool folder_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg,
-                        struct err *err)
+static bool folder_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                        void *arg, struct err *err)
 {
     struct folder_bucket *f = folder_of(b);
     struct buf path = { 0 }, names = { 0 }, name = { 0 };

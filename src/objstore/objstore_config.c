@@ -17,8 +17,10 @@ static const struct bind_type top_bind = BIND_TYPE("client.BucketConfig", struct
 struct folder_config {
     struct str directory;
 };
-static const struct bind folder_fields[] = { BIND_STR(struct folder_config, directory, "directory", "The folder.") };
-static const struct bind_type folder_bind = BIND_TYPE("filesystem.Config", struct folder_config, folder_fields);
+static const struct bind folder_fields[] = { BIND_STR(struct folder_config, directory, "directory",
+                                                      "The folder.") };
+static const struct bind_type folder_bind =
+    BIND_TYPE("filesystem.Config", struct folder_config, folder_fields);
 
 struct objstore {
     struct arena arena;
@@ -39,14 +41,16 @@ static bool is_name(char c)
     return ascii_is_alnum(c) || c == '_' || c == '-' || c == '.';
 }
 
-bool objstore_expand(struct str text, struct str (*environment)(const char *name), struct buf *out, struct err *err)
+bool objstore_expand(struct str text, struct str (*environment)(const char *name), struct buf *out,
+                     struct err *err)
 {
     for (size_t i = 0; i < text.n; i++) {
         size_t end = i + 2;
         char name[256];
         while (end < text.n && is_name(text.p[end]))
             end++;
-        if (!str_starts(str_from(text, i), STR("$(")) || end == i + 2 || end == text.n || text.p[end] != ')' || end - i - 2 >= sizeof name) {
+        if (!str_starts(str_from(text, i), STR("$(")) || end == i + 2 || end == text.n ||
+            text.p[end] != ')' || end - i - 2 >= sizeof name) {
             buf_byte(out, text.p[i]);
             continue;
         }
@@ -54,7 +58,8 @@ bool objstore_expand(struct str text, struct str (*environment)(const char *name
         name[end - i - 2] = 0;
         struct str value = environment(name);
         if (!value.p)
-            return err_set(err, ERR_INVALID, "found reference to unset environment variable \"%s\"", name);
+            return err_set(err, ERR_INVALID, "found reference to unset environment variable \"%s\"",
+                           name);
         buf_str(out, value);
         i = end;
     }
@@ -85,7 +90,9 @@ static struct bucket *open_s3(struct objstore *o, const struct surroundings *s, 
 static struct bucket *open_gcs(struct objstore *o, const struct surroundings *s, struct err *err)
 {
     o->name = o->config.gcs.bucket;
-    return gcs_bucket_new(&o->config.gcs, arena_str(&o->arena, s->environment("STORAGE_EMULATOR_HOST")), s->fs, s->user_agent, err);
+    return gcs_bucket_new(&o->config.gcs,
+                          arena_str(&o->arena, s->environment("STORAGE_EMULATOR_HOST")), s->fs,
+                          s->user_agent, err);
 }
 
 static struct bucket *open_azure(struct objstore *o, const struct surroundings *s, struct err *err)
@@ -106,17 +113,20 @@ static const struct bucket_type {
     { "FILESYSTEM", &folder_bind, open_folder, true },
 };
 
-static bool open_type(struct objstore *o, const struct top *top, const struct surroundings *s, struct err *err)
+static bool open_type(struct objstore *o, const struct top *top, const struct surroundings *s,
+                      struct err *err)
 {
     for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
         struct binding b = { .arena = &o->arena, .ignores_unknown = t->ignores_unknown };
         if (str_eq_nocase(top->type, str_c(t->name)))
-            return bind_document(&b, t->bind, top->config, &o->config, err) && (o->bucket = t->open(o, s, err)) != NULL;
+            return bind_document(&b, t->bind, top->config, &o->config, err) &&
+                   (o->bucket = t->open(o, s, err)) != NULL;
     }
     return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
 }
 
-static bool open_bucket(struct objstore *o, struct str text, const struct surroundings *s, struct err *err)
+static bool open_bucket(struct objstore *o, struct str text, const struct surroundings *s,
+                        struct err *err)
 {
     struct binding b = { .arena = &o->arena };
     struct top top = { .type = STR_EMPTY, .prefix = STR_EMPTY };
@@ -124,7 +134,8 @@ static bool open_bucket(struct objstore *o, struct str text, const struct surrou
         return err_set(err, ERR_INVALID, "the configuration of the bucket is empty");
     if (!objstore_expand(text, s->environment, &o->text, err))
         return false;
-    if (!yaml_parse(&o->doc, buf_view(&o->text), err) || !bind_document(&b, &top_bind, o->doc.root, &top, err))
+    if (!yaml_parse(&o->doc, buf_view(&o->text), err) ||
+        !bind_document(&b, &top_bind, o->doc.root, &top, err))
         return err_wrap(err, "parsing config YAML file");
     bool ok = open_type(o, &top, s, err);
     struct str prefix = str_trim_set(top.prefix, STR("/"));
@@ -133,8 +144,8 @@ static bool open_bucket(struct objstore *o, struct str text, const struct surrou
     return ok;
 }
 
-struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name), struct fs *fs, struct str user_agent,
-                               struct err *err)
+struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name),
+                               struct fs *fs, struct str user_agent, struct err *err)
 {
     struct objstore *o = MEM_NEW(struct objstore);
     arena_init(&o->arena, ARENA_NO_LIMIT);

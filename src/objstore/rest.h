@@ -9,7 +9,8 @@
 #include "yaml/bind.h"
 
 struct rest_http_config {
-    int64_t idle_conn_timeout_ms, response_header_timeout_ms, tls_handshake_timeout_ms, expect_continue_timeout_ms;
+    int64_t idle_conn_timeout_ms, response_header_timeout_ms, tls_handshake_timeout_ms,
+        expect_continue_timeout_ms;
     int64_t max_idle_conns, max_idle_conns_per_host, max_conns_per_host;
     bool insecure_skip_verify, disable_compression;
     struct http_tls_config tls_config;
@@ -36,7 +37,8 @@ struct rest_request {
     struct http_header headers[REST_HEADERS_MAX];
     size_t headers_count;
 };
-void rest_header(struct rest_request *q, struct str name, struct str value); /* leaves room for a signature; what does not fit is dropped */
+void rest_header(struct rest_request *q, struct str name,
+                 struct str value); /* leaves room for a signature; what does not fit is dropped */
 void rest_parameter(struct buf *query, const char *name, struct str value);
 struct str rest_base64(struct arena *a, struct str bytes);
 struct str rest_md5(struct arena *a, struct str bytes); /* as Content-MD5 has it */

@@ -12,15 +12,16 @@
 #include "crypto/hash.h"
 #include "io/http_blocking.h"
 
-#define RETRIES         10
-#define PAUSE_FIRST_MS  100
-#define PAUSE_MAX_MS    5000
-#define PARTS_AT_ONCE   4
-#define PARTS_MAX       10000
-#define BODY_BYTES_MAX  ((size_t)8 << 30)
-#define RANGE_BYTES     ((uint64_t)16 << 20) /* of a file that comes: what a broken connection costs */
-#define TRAIL_BYTES     ((size_t)256 << 10)  /* of a file that goes: what stays in memory behind a reader */
-#define REFUSAL_BYTES   8192
+#define RETRIES        10
+#define PAUSE_FIRST_MS 100
+#define PAUSE_MAX_MS   5000
+#define PARTS_AT_ONCE  4
+#define PARTS_MAX      10000
+#define BODY_BYTES_MAX ((size_t)8 << 30)
+#define RANGE_BYTES    ((uint64_t)16 << 20) /* of a file that comes: what a broken connection costs */
+#define TRAIL_BYTES                                                                                \
+    ((size_t)256 << 10) /* of a file that goes: what stays in memory behind a reader */
+#define REFUSAL_BYTES        8192
 #define SLOWEST_BYTES_PER_MS 50 /* a transfer that is slower has failed */
 
 /* One request on its way, repeated or not. */
@@ -90,10 +91,11 @@ static void answered(void *arg, const struct http_result *r)
         return;
     f->answer.status = r->status;
     for (size_t i = 0; i < r->headers_count; i++) {
-        struct str *into = str_eq_nocase(r->headers[i].name, STR("ETag"))             ? &f->answer.etag
-                           : str_eq_nocase(r->headers[i].name, STR("Content-Length")) ? &f->answer.length
-                           : str_eq_nocase(r->headers[i].name, STR("Last-Modified"))  ? &f->answer.modified
-                                                                                      : NULL;
+        struct str *into =
+            str_eq_nocase(r->headers[i].name, STR("ETag"))             ? &f->answer.etag
+            : str_eq_nocase(r->headers[i].name, STR("Content-Length")) ? &f->answer.length
+            : str_eq_nocase(r->headers[i].name, STR("Last-Modified"))  ? &f->answer.modified
+                                                                       : NULL;
         if (into)
             *into = arena_str(f->arena, r->headers[i].value);
     }
@@ -121,11 +123,21 @@ static bool prepare(struct rest_bucket *r, struct flight *f, struct err *err)
     buf_reset(&f->bytes);
     f->moved = 0;
     const int64_t transfer_ms = (int64_t)((f->ask.body.n + f->expected) / SLOWEST_BYTES_PER_MS);
-    f->call = (struct http_call){ .method = str_c(f->ask.method), .url = f->request.url, .secret_url = f->request.url_is_secret,
-                                  .headers = f->request.headers, .headers_count = f->request.headers_count, .body = f->ask.body,
-                                  .config = &r->http, .timeout_ms = r->timeout_ms + transfer_ms, .response_bytes_max = BODY_BYTES_MAX,
-                                  .fail_if_cut = true, .body_into = &f->bytes, .piece = f->into ? write_piece : NULL,
-                                  .sent = f->from ? give_back : NULL, .done = answered, .arg = f };
+    f->call = (struct http_call){ .method = str_c(f->ask.method),
+                                  .url = f->request.url,
+                                  .secret_url = f->request.url_is_secret,
+                                  .headers = f->request.headers,
+                                  .headers_count = f->request.headers_count,
+                                  .body = f->ask.body,
+                                  .config = &r->http,
+                                  .timeout_ms = r->timeout_ms + transfer_ms,
+                                  .response_bytes_max = BODY_BYTES_MAX,
+                                  .fail_if_cut = true,
+                                  .body_into = &f->bytes,
+                                  .piece = f->into ? write_piece : NULL,
+                                  .sent = f->from ? give_back : NULL,
+                                  .done = answered,
+                                  .arg = f };
     return true;
 }
 
@@ -139,13 +151,15 @@ static bool send_round(struct rest_bucket *r, struct flight *v, size_t n, struct
         if (v[i].ok)
             continue;
         if (!prepare(r, &v[i], err)) {
-            if (err->code == ERR_NOT_FOUND) /* a file with credentials: nobody may conclude that the object is gone */
+            if (err->code ==
+                ERR_NOT_FOUND) /* a file with credentials: nobody may conclude that the object is gone */
                 err->code = ERR_IO;
             return false;
         }
         calls[count++] = &v[i].call;
     }
-    return http_blocking_run(r->blocking, calls, count, &r->base.stopped) || err_set(err, ERR_CANCELLED, "stopped");
+    return http_blocking_run(r->blocking, calls, count, &r->base.stopped) ||
+           err_set(err, ERR_CANCELLED, "stopped");
 }
 
 /* Of those that failed, the worst; NULL: all is well. */
@@ -160,7 +174,8 @@ static const struct err *failure(const struct flight *v, size_t n)
 
 static bool send(struct rest_bucket *r, struct flight *v, size_t n, struct err *err)
 {
-    int64_t left = r->retries ? r->retries : RETRIES, pause = r->pause_first_ms ? r->pause_first_ms : PAUSE_FIRST_MS;
+    int64_t left = r->retries ? r->retries : RETRIES,
+            pause = r->pause_first_ms ? r->pause_first_ms : PAUSE_FIRST_MS;
     const int64_t pause_max = r->pause_max_ms ? r->pause_max_ms : PAUSE_MAX_MS;
     for (;;) {
         if (!send_round(r, v, n, err))
@@ -176,7 +191,8 @@ static bool send(struct rest_bucket *r, struct flight *v, size_t n, struct err *
     }
 }
 
-bool rest_send(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask, struct rest_answer *answer, struct err *err)
+bool rest_send(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+               struct rest_answer *answer, struct err *err)
 {
     struct flight f = { .ask = *ask, .arena = a };
     bool ok = send(r, &f, 1, err);
@@ -200,16 +216,20 @@ static struct rest_bucket *begin(struct bucket *b, struct arena *a)
 
 static struct flight reading(struct arena *a, struct str name, uint64_t at, uint64_t n)
 {
-    struct flight f = { .ask = { .kind = REST_READS, .method = "GET", .name = name }, .arena = a, .at = at,
+    struct flight f = { .ask = { .kind = REST_READS, .method = "GET", .name = name },
+                        .arena = a,
+                        .at = at,
                         .expected = n == BUCKET_TO_END ? (uint64_t)1 << 30 : n };
     if (n != BUCKET_TO_END)
-        f.ask.range = arena_printf(a, "bytes=%llu-%llu", (unsigned long long)at, (unsigned long long)(at + n - 1));
+        f.ask.range = arena_printf(a, "bytes=%llu-%llu", (unsigned long long)at,
+                                   (unsigned long long)(at + n - 1));
     else if (at)
         f.ask.range = arena_printf(a, "bytes=%llu-", (unsigned long long)at);
     return f;
 }
 
-static bool rest_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+static bool rest_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                     struct err *err)
 {
     struct arena a;
     struct rest_bucket *r = begin(b, &a);
@@ -218,7 +238,8 @@ static bool rest_get(struct bucket *b, struct str name, uint64_t at, uint64_t n,
     if (ok) {
         struct str bytes = buf_view(&f.bytes);
         if (f.ask.range.n && f.answer.status == 200) /* it does not know ranges */
-            bytes = str_sub(str_from(bytes, at < bytes.n ? (size_t)at : bytes.n), 0, n < bytes.n ? (size_t)n : bytes.n);
+            bytes = str_sub(str_from(bytes, at < bytes.n ? (size_t)at : bytes.n), 0,
+                            n < bytes.n ? (size_t)n : bytes.n);
         buf_str(out, bytes);
     }
     ok = ok || f.answer.status == 416; /* begins behind the end */
@@ -231,15 +252,19 @@ static bool rest_stat(struct bucket *b, struct str name, struct bucket_object *o
 {
     struct arena a;
     struct rest_answer answer;
-    bool ok = rest_send(begin(b, &a), &a, &(struct rest_ask){ .kind = REST_READS, .method = "HEAD", .name = name }, &answer, err);
+    bool ok = rest_send(begin(b, &a), &a,
+                        &(struct rest_ask){ .kind = REST_READS, .method = "HEAD", .name = name },
+                        &answer, err);
     if (ok && !num_parse_u64(answer.length, 10, &o->size_bytes))
-        ok = err_set(err, ERR_INVALID, "the object store does not tell the size of %.*s", STR_ARG(name));
+        ok = err_set(err, ERR_INVALID, "the object store does not tell the size of %.*s",
+                     STR_ARG(name));
     o->modified_ms = rest_date_ms(answer.modified);
     arena_deinit(&a);
     return ok;
 }
 
-static bool rest_get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into, struct err *err)
+static bool rest_get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
+                          struct err *err)
 {
     struct bucket_object o = { 0 };
     struct arena a;
@@ -248,27 +273,32 @@ static bool rest_get_file(struct bucket *b, struct str name, struct fs *fs, stru
     struct rest_bucket *r = begin(b, &a);
     bool ok = true;
     for (uint64_t at = 0; ok && at < o.size_bytes; arena_reset(&a)) {
-        struct flight f = reading(&a, name, at, o.size_bytes - at < RANGE_BYTES ? o.size_bytes - at : RANGE_BYTES);
+        struct flight f = reading(
+            &a, name, at, o.size_bytes - at < RANGE_BYTES ? o.size_bytes - at : RANGE_BYTES);
         f.fs = fs;
         f.into = into;
         ok = send(r, &f, 1, err);
         at += f.moved;
-        if (ok && f.moved != f.expected && at != o.size_bytes) /* who does not know ranges sends all at once */
-            ok = err_set(err, ERR_IO, "%llu bytes came in the place of %llu", (unsigned long long)f.moved, (unsigned long long)f.expected);
+        if (ok && f.moved != f.expected &&
+            at != o.size_bytes) /* who does not know ranges sends all at once */
+            ok = err_set(err, ERR_IO, "%llu bytes came in the place of %llu",
+                         (unsigned long long)f.moved, (unsigned long long)f.expected);
         buf_deinit(&f.bytes);
     }
     arena_deinit(&a);
     return ok && fs->truncate(fs, into, o.size_bytes, err); /* a refusal may have been longer */
 }
 
-static bool rest_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+static bool rest_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                      void *arg, struct err *err)
 {
     struct arena a;
     struct rest_bucket *r = begin(b, &a);
     struct buf after = { 0 };
     bool ok;
     do {
-        struct str next = arena_str(&a, buf_view(&after)), prefix = arena_printf(&a, "%.*s%s", STR_ARG(folder), folder.n ? "/" : "");
+        struct str next = arena_str(&a, buf_view(&after)),
+                   prefix = arena_printf(&a, "%.*s%s", STR_ARG(folder), folder.n ? "/" : "");
         ok = r->dialect->list_page(r, &a, prefix, recursive, visit, arg, &next, err);
         if (ok && next.n && str_eq(next, buf_view(&after)))
             ok = err_set(err, ERR_INVALID, "the object store sends the same page of a list again");
@@ -293,13 +323,17 @@ static bool tell(struct bucket *b, const struct rest_ask *ask, struct err *err)
 
 static bool rest_put(struct bucket *b, struct str name, struct str bytes, struct err *err)
 {
-    return tell(b, &(struct rest_ask){ .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes }, err);
+    return tell(
+        b, &(struct rest_ask){ .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes },
+        err);
 }
 
 static bool rest_remove(struct bucket *b, struct str name, struct err *err)
 {
     struct err why = { 0 };
-    if (tell(b, &(struct rest_ask){ .kind = REST_REMOVES, .method = "DELETE", .name = name }, &why) || why.code == ERR_NOT_FOUND)
+    if (tell(b, &(struct rest_ask){ .kind = REST_REMOVES, .method = "DELETE", .name = name },
+             &why) ||
+        why.code == ERR_NOT_FOUND)
         return true;
     return err_copy(err, &why);
 }
@@ -316,15 +350,20 @@ static bool put_whole(struct bucket *b, const struct flight *whole, struct err *
 }
 
 /* As many parts of the whole as go at once, from the one with the number `from` on. */
-static bool put_parts(struct rest_bucket *r, struct rest_upload *u, const struct flight *whole, size_t part, size_t from, struct err *err)
+static bool put_parts(struct rest_bucket *r, struct rest_upload *u, const struct flight *whole,
+                      size_t part, size_t from, struct err *err)
 {
     struct flight v[PARTS_AT_ONCE] = { 0 };
     const size_t n = u->count - from < PARTS_AT_ONCE ? u->count - from : PARTS_AT_ONCE;
     for (size_t i = 0; i < n; i++) {
         v[i] = *whole;
         v[i].arena = &u->arena;
-        v[i].ask = (struct rest_ask){ .kind = REST_WRITES_PART, .method = "PUT", .name = u->name, .query = r->dialect->part_query(u, from + i),
-                                      .body = str_sub(str_from(whole->ask.body, (from + i) * part), 0, part) };
+        v[i].ask = (struct rest_ask){ .kind = REST_WRITES_PART,
+                                      .method = "PUT",
+                                      .name = u->name,
+                                      .query = r->dialect->part_query(u, from + i),
+                                      .body = str_sub(str_from(whole->ask.body, (from + i) * part),
+                                                      0, part) };
     }
     bool ok = send(r, v, n, err);
     for (size_t i = 0; i < n; i++) {
@@ -336,7 +375,8 @@ static bool put_parts(struct rest_bucket *r, struct rest_upload *u, const struct
 
 static bool put_in_parts(struct bucket *b, const struct flight *whole, size_t part, struct err *err)
 {
-    struct rest_upload u = { .name = whole->ask.name, .count = (whole->ask.body.n + part - 1) / part };
+    struct rest_upload u = { .name = whole->ask.name,
+                             .count = (whole->ask.body.n + part - 1) / part };
     struct rest_bucket *r = begin(b, &u.arena);
     const struct rest_dialect *d = r->dialect;
     u.etags = arena_alloc_array(&u.arena, u.count, sizeof *u.etags);
@@ -351,7 +391,8 @@ static bool put_in_parts(struct bucket *b, const struct flight *whole, size_t pa
     return ok;
 }
 
-static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                          struct err *err)
 {
     struct fs_file *file;
     struct fs_map map = { 0 };
@@ -362,10 +403,15 @@ static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, stru
     bool ok = fs->size(fs, file, &size, err) && (size == 0 || fs->map(fs, file, &map, err));
     if (ok) {
         struct str bytes = str_of(map.n ? (const char *)map.p : "", map.n);
-        const struct flight whole = { .ask = { .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes }, .fs = fs, .from = &map };
+        const struct flight whole = {
+            .ask = { .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes },
+            .fs = fs,
+            .from = &map
+        };
         while (part && bytes.n / part >= PARTS_MAX)
             part *= 2;
-        ok = part && bytes.n >= part ? put_in_parts(b, &whole, part, err) : put_whole(b, &whole, err);
+        ok = part && bytes.n >= part ? put_in_parts(b, &whole, part, err)
+                                     : put_whole(b, &whole, err);
     }
     if (map.p)
         fs->unmap(fs, &map);
@@ -394,7 +440,8 @@ static const struct bucket_ops rest_ops = {
     .free = rest_free,
 };
 
-void rest_bucket_init(struct rest_bucket *r, const struct rest_dialect *dialect, const struct rest_http_config *http, struct str user_agent)
+void rest_bucket_init(struct rest_bucket *r, const struct rest_dialect *dialect,
+                      const struct rest_http_config *http, struct str user_agent)
 {
     r->base.ops = &rest_ops;
     r->dialect = dialect;

@@ -20,7 +20,8 @@ struct s3_trace_config {
 };
 struct s3_config {
     struct str bucket, endpoint, region, access_key, secret_key, session_token;
-    bool disable_dualstack, aws_sdk_auth, insecure, signature_version2, send_content_md5, disable_multipart;
+    bool disable_dualstack, aws_sdk_auth, insecure, signature_version2, send_content_md5,
+        disable_multipart;
     struct str_map put_user_metadata;
     struct rest_http_config http_config;
     struct s3_trace_config trace;
@@ -46,18 +47,21 @@ struct s3_config gcs_as_s3(const struct gcs_config *c, struct str emulator);
 /* Where the bucket is, and who asks. */
 struct s3_place {
     const struct s3_config *config;
-    struct str region; /* empty: unknown yet */
-    struct str sse_key; /* the key of SSE-C, 32 bytes */
+    struct str region;                           /* empty: unknown yet */
+    struct str sse_key;                          /* the key of SSE-C, 32 bytes */
     const struct sigv4_credentials *credentials; /* NULL: it is not signed */
     struct wire_time now;
 };
 
-MUST_CHECK bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask *ask, struct rest_request *out, struct err *err);
+MUST_CHECK bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask *ask,
+                           struct rest_request *out, struct err *err);
 /* The query of a page of a list. `folder` ends with '/' or is empty; `after`: what the last page gave, empty: the first. */
-struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str folder, bool recursive, struct str after);
+struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str folder,
+                         bool recursive, struct str after);
 /* Shows a page; *after is empty after the last one. The folder itself and markers of folders are left out. */
-MUST_CHECK bool s3_list_page(struct arena *a, const struct s3_config *c, struct str folder, struct str xml, bucket_visit *visit, void *arg,
-                             struct str *after, struct err *err);
+MUST_CHECK bool s3_list_page(struct arena *a, const struct s3_config *c, struct str folder,
+                             struct str xml, bucket_visit *visit, void *arg, struct str *after,
+                             struct err *err);
 /* The body that ends an upload in parts. */
 struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n);
 

@@ -21,13 +21,18 @@ static struct s3_bucket *s3_of(struct rest_bucket *r)
     return container_of(r, struct s3_bucket, rest);
 }
 
-static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask, struct rest_request *out, struct err *err)
+static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+                    struct rest_request *out, struct err *err)
 {
     struct s3_bucket *s = s3_of(r);
-    struct sigv4_credentials keys = { s->config.access_key, s->config.secret_key, s->config.session_token };
+    struct sigv4_credentials keys = { s->config.access_key, s->config.secret_key,
+                                      s->config.session_token };
     if (s->keys && !s3_keys_get(s->keys, a, &r->base.stopped, &keys, err))
         return false;
-    struct s3_place p = { .config = &s->config, .sse_key = buf_view(&s->sse_key), .credentials = keys.access_key.n ? &keys : NULL, .now = clock_wall() };
+    struct s3_place p = { .config = &s->config,
+                          .sse_key = buf_view(&s->sse_key),
+                          .credentials = keys.access_key.n ? &keys : NULL,
+                          .now = clock_wall() };
     lock_take(&s->lock);
     p.region = arena_str(a, buf_view(&s->region));
     lock_give(&s->lock);
@@ -42,7 +47,9 @@ static bool learn_region(struct rest_bucket *r, struct arena *a)
     struct err ignored;
     if (s->config.region.n)
         return true;
-    if (!rest_send(r, a, &(struct rest_ask){ .method = "GET", .query = STR("location=") }, &answer, &ignored) && answer.status / 100 != 4)
+    if (!rest_send(r, a, &(struct rest_ask){ .method = "GET", .query = STR("location=") }, &answer,
+                   &ignored) &&
+        answer.status / 100 != 4)
         return false;
     lock_take(&s->lock);
     buf_reset(&s->region);
@@ -51,20 +58,24 @@ static bool learn_region(struct rest_bucket *r, struct arena *a)
     return true;
 }
 
-static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct str *after,
-                      struct err *err)
+static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive,
+                      bucket_visit *visit, void *arg, struct str *after, struct err *err)
 {
     const struct s3_config *c = &s3_of(r)->config;
-    const struct rest_ask ask = { .method = "GET", .query = s3_list_query(a, c, folder, recursive, *after) };
+    const struct rest_ask ask = { .method = "GET",
+                                  .query = s3_list_query(a, c, folder, recursive, *after) };
     struct rest_answer answer;
-    return rest_send(r, a, &ask, &answer, err) && s3_list_page(a, c, folder, answer.body, visit, arg, after, err);
+    return rest_send(r, a, &ask, &answer, err) &&
+           s3_list_page(a, c, folder, answer.body, visit, arg, after, err);
 }
 
 /* ---- uploads in parts: the id is kept as the query that names it ---- */
 
 static bool begin_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = { .kind = REST_CREATES, .method = "POST", .name = u->name, .query = STR("uploads=") };
+    const struct rest_ask ask = {
+        .kind = REST_CREATES, .method = "POST", .name = u->name, .query = STR("uploads=")
+    };
     struct rest_answer answer;
     struct buf query = { 0 };
     struct err ignored;
@@ -83,18 +94,24 @@ static struct str part_query(struct rest_upload *u, size_t i)
 
 static bool join_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = { .method = "POST", .name = u->name, .query = u->id, .body = s3_complete_body(&u->arena, u->etags, u->count) };
+    const struct rest_ask ask = { .method = "POST",
+                                  .name = u->name,
+                                  .query = u->id,
+                                  .body = s3_complete_body(&u->arena, u->etags, u->count) };
     struct rest_answer answer;
     if (!rest_send(r, &u->arena, &ask, &answer, err))
         return false;
-    const size_t failure = str_find(answer.body, STR("<Error>")); /* the 200 is sent before the parts are joined */
+    const size_t failure =
+        str_find(answer.body, STR("<Error>")); /* the 200 is sent before the parts are joined */
     return failure == STR_NPOS || rest_refused(&u->arena, 500, str_from(answer.body, failure), err);
 }
 
 static void drop_parts(struct rest_bucket *r, struct rest_upload *u)
 {
     struct err ignored;
-    (void)!rest_send(r, &u->arena, &(struct rest_ask){ .method = "DELETE", .name = u->name, .query = u->id }, NULL, &ignored);
+    (void)!rest_send(r, &u->arena,
+                     &(struct rest_ask){ .method = "DELETE", .name = u->name, .query = u->id },
+                     NULL, &ignored);
 }
 
 /* ---- life ---- */
@@ -139,10 +156,14 @@ static bool read_sse_key(struct s3_bucket *s, struct fs *fs, struct err *err)
         return true;
     if (!fs_read_file(fs, path, 4096, &s->sse_key, err))
         return false;
-    return s->sse_key.n == 32 || err_set(err, ERR_INVALID, "initialize s3 client SSE-C: %.*s: the key has %zu bytes, not 32", STR_ARG(path), s->sse_key.n);
+    return s->sse_key.n == 32 ||
+           err_set(err, ERR_INVALID,
+                   "initialize s3 client SSE-C: %.*s: the key has %zu bytes, not 32", STR_ARG(path),
+                   s->sse_key.n);
 }
 
-struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct str user_agent, struct err *err)
+struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct str user_agent,
+                             struct err *err)
 {
     if (!s3_config_check(c, err))
         return NULL;
@@ -155,15 +176,20 @@ struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct st
     return NULL;
 }
 
-struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, struct fs *fs, struct str user_agent, struct err *err)
+struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, struct fs *fs,
+                              struct str user_agent, struct err *err)
 {
     if (c->bucket.n == 0) {
         err_set(err, ERR_INVALID, "a GCS bucket needs its name in `bucket`");
         return NULL;
     }
     struct s3_bucket *s = make(gcs_as_s3(c, emulator), user_agent);
-    s->google = (struct google_identity){ .scope = STR("https://www.googleapis.com/auth/devstorage.read_write"), .credentials = c->service_account };
-    if (!emulator.n || c->service_account.n) /* the machine's own credentials are not for an emulator */
+    s->google =
+        (struct google_identity){ .scope =
+                                      STR("https://www.googleapis.com/auth/devstorage.read_write"),
+                                  .credentials = c->service_account };
+    if (!emulator.n ||
+        c->service_account.n) /* the machine's own credentials are not for an emulator */
         s->rest.bearer = bearer_new(NULL, &s->google, s->rest.blocking, fs);
     return &s->rest.base;
 }

@@ -5,8 +5,8 @@
 #include "base/mem.h"
 #include "http/aws.h"
 #include "io/clock_io.h"
-#include "io/http_blocking.h"
 #include "io/env.h"
+#include "io/http_blocking.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 20)
 #define FRESH_MS       60000 /* files and the environment may change */
@@ -73,7 +73,8 @@ static void remember(void *arg, struct str key, struct str value)
 
 /* ---- asking ---- */
 
-static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop, struct aws_answer *answer)
+static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop,
+                struct aws_answer *answer)
 {
     struct buf body = { 0 };
     struct http_ending end;
@@ -86,18 +87,21 @@ static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bo
                               .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
                               .body_into = &body };
     bool ended = http_blocking_ask(k->blocking, &call, stop, &end);
-    *answer = (struct aws_answer){ end.arrived, end.status, arena_str_take(&k->memory, &body), end.err };
+    *answer =
+        (struct aws_answer){ end.arrived, end.status, arena_str_take(&k->memory, &body), end.err };
     return ended;
 }
 
 static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
 {
     arena_reset(&k->memory);
-    const struct aws_world w = { &k->memory, clock_wall(), k, environment, read_file, recall, remember };
+    const struct aws_world w = { &k->memory, clock_wall(), k,       environment,
+                                 read_file,  recall,       remember };
     struct aws_credentials c = { .config = &k->sigv4, .http = k->http };
     struct aws_request q;
     c.region = aws_region(&w, k->config->region);
-    c.region = c.region.n ? c.region : STR("us-east-1"); /* a bucket needs none, the name of STS does */
+    c.region =
+        c.region.n ? c.region : STR("us-east-1"); /* a bucket needs none, the name of STS does */
     enum aws_step step = aws_credentials_start(&c, &w, &q, err);
     while (step == AWS_ASK) {
         struct aws_answer answer;
@@ -111,21 +115,24 @@ static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
     return step == AWS_DONE;
 }
 
-bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop, struct sigv4_credentials *out, struct err *err)
+bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
+                 struct sigv4_credentials *out, struct err *err)
 {
     lock_take(&k->lock);
     bool ok = mono_before(clock_mono(), k->until) || find(k, stop, err);
     if (ok) {
         if (!mono_before(clock_mono(), k->until))
             k->until = mono_add(clock_mono(), FRESH_MS);
-        *out = (struct sigv4_credentials){ arena_str(a, k->found.access_key), arena_str(a, k->found.secret_key),
+        *out = (struct sigv4_credentials){ arena_str(a, k->found.access_key),
+                                           arena_str(a, k->found.secret_key),
                                            arena_str(a, k->found.session_token) };
     }
     lock_give(&k->lock);
     return ok;
 }
 
-struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_config *http, struct http_blocking *blocking, struct fs *fs)
+struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_config *http,
+                            struct http_blocking *blocking, struct fs *fs)
 {
     struct s3_keys *k = MEM_NEW(struct s3_keys);
     k->config = c;

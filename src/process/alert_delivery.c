@@ -27,8 +27,8 @@ struct alert_delivery {
     struct forward_io *io;
     atomic_bool full; /* told once */
 
-    struct lock lock;            /* guards the members that follow. Rank: leaf */
-    const struct config *config; /* in force */
+    struct lock lock;                       /* guards the members that follow. Rank: leaf */
+    const struct config *config;            /* in force */
     const struct alertmanager_config *self; /* In `config`; see find_self(). May be NULL. */
     struct forward_places places;
     struct arena places_arena;
@@ -95,7 +95,11 @@ static struct labels as_text(struct arena *a, struct labels ls)
 static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
 {
     struct batch *b = batch_new(alerts, n);
-    b->ask = (struct api_ask){ .what = API_PUT_ALERTS, .done = taken, .user = b, .arena = &b->arena, .now = clock_agreed(),
+    b->ask = (struct api_ask){ .what = API_PUT_ALERTS,
+                               .done = taken,
+                               .user = b,
+                               .arena = &b->arena,
+                               .now = clock_agreed(),
                                .specs = b->alerts };
     int64_t off_ms = clock_off_ms(); /* rules go by clock_wall() */
     for (size_t i = 0; i < n; i++) {
@@ -147,7 +151,8 @@ static struct wire_time to_ms(struct wire_time t)
 
 /* Removes the labels that --query.replica-label names, so that all replicas produce the same alert. A label of that name which the
  * rule produced itself, in `own`, tells alerts apart and is kept. */
-static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own, const struct str_list *names)
+static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own,
+                                         const struct str_list *names)
 {
     if (names->n == 0)
         return ls;
@@ -176,9 +181,11 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
         struct alert_spec *out = &told[kept];
-        if (!forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count, c->global.prometheus.external, &a, &alerts[i], 1, out))
+        if (!forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
+                             c->global.prometheus.external, &a, &alerts[i], 1, out))
             continue;
-        out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels, &d->process->options->query_replica_labels);
+        out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels,
+                                          &d->process->options->query_replica_labels);
         out->starts_at = to_ms(out->starts_at);
         out->ends_at = to_ms(out->ends_at);
         kept++;
@@ -188,7 +195,8 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
     size_t local_count = kept;
     if (self) {
         local = arena_alloc_array(&a, kept, sizeof *local);
-        local_count = forward_relabel(self->alert_relabel, self->alert_relabel_count, (struct labels){ 0 }, &a, told, kept, local);
+        local_count = forward_relabel(self->alert_relabel, self->alert_relabel_count,
+                                      (struct labels){ 0 }, &a, told, kept, local);
     }
     if (local_count && d->process->alerts.ask)
         to_dispatcher(d, local, local_count);
@@ -266,7 +274,8 @@ static bool names_this_server(const struct process *p, const struct alertmanager
  *
  * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two copies are one alert as long as their
  * labels are equal, so the entry's own alert_relabel_configs must be applied to the direct copy as well. */
-static const struct alertmanager_config *find_self(const struct process *p, const struct alerting_config *alerting)
+static const struct alertmanager_config *find_self(const struct process *p,
+                                                   const struct alerting_config *alerting)
 {
     if (!p->alerts.ask)
         return NULL;
@@ -277,9 +286,12 @@ static const struct alertmanager_config *find_self(const struct process *p, cons
 
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
         if (alerting->alertmanagers[i].alert_relabel_count)
-            log_warn("The alert_relabel_configs of this Alertmanager do not apply to locally routed alerts; if it is this server or "
-                     "one of its replicas, move them to alerting.alert_relabel_configs to avoid duplicate notifications",
-                     LOG_INT("alertmanagers_index", i), LOG_INT("line", alerting->alertmanagers[i].line));
+            log_warn("The alert_relabel_configs of this Alertmanager do not apply to locally "
+                     "routed alerts; if it is this server or "
+                     "one of its replicas, move them to alerting.alert_relabel_configs to avoid "
+                     "duplicate notifications",
+                     LOG_INT("alertmanagers_index", i),
+                     LOG_INT("line", alerting->alertmanagers[i].line));
     return NULL;
 }
 
@@ -308,24 +320,36 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 
 /* ---- life ---- */
 
-struct alert_delivery *alert_delivery_start(const struct process *p, struct discovery_stats *discovery, struct err *err)
+struct alert_delivery *alert_delivery_start(const struct process *p,
+                                            struct discovery_stats *discovery, struct err *err)
 {
     const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
     d->process = p;
-    d->sink = (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerts.ask != NULL };
+    d->sink =
+        (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerts.ask != NULL };
     lock_init(&d->lock);
     arena_init(&d->places_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };
     d->loop = loop_new_timed("forward");
     d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, deliver, d);
     d->io = forward_io_new(&(struct forward_io_options){
-        .loop = d->loop, .fs = p->fs, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .queue_capacity = o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
-        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size : 256, /* the flag's default */
-        .discovery_stats = discovery, .registry = p->registry, .is_ruler = p->is_ruler, .moved = moved, .arg = d,
-        .retain = config_owner_retain, .release = config_owner_release });
-    reload_add(p->reload, &(struct reload_participant){ .arg = d, .check = alert_delivery_check, .commit = commit });
+        .loop = d->loop,
+        .fs = p->fs,
+        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .queue_capacity =
+            o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
+        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size
+                                                : 256, /* the flag's default */
+        .discovery_stats = discovery,
+        .registry = p->registry,
+        .is_ruler = p->is_ruler,
+        .moved = moved,
+        .arg = d,
+        .retain = config_owner_retain,
+        .release = config_owner_release });
+    reload_add(p->reload, &(struct reload_participant){
+                              .arg = d, .check = alert_delivery_check, .commit = commit });
     if (loop_thread_start(&d->thread, "forward", d->loop, err))
         return d;
     alert_delivery_stop(d, 0);
@@ -341,7 +365,9 @@ void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
 {
     if (!d)
         return;
-    loop_thread_drain(&d->thread, d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle, d->io);
+    loop_thread_drain(&d->thread,
+                      d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle,
+                      d->io);
     mailbox_free(d->inbox); /* which hands on what it still has */
     forward_io_free(d->io);
     loop_free(d->loop);

@@ -15,7 +15,9 @@
 struct alert_delivery;
 /* Whether the Alertmanagers of the file could be told: their TLS files are there. */
 MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
-MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p, struct discovery_stats *discovery, struct err *err);
+MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
+                                                       struct discovery_stats *discovery,
+                                                       struct err *err);
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
 /* The Alertmanagers that are told now; in the arena. Any thread. */
 void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out);

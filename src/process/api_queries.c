@@ -37,9 +37,15 @@ static void ended(struct api_call *c)
     struct api_query *q = c->job->runner;
     const struct api_v1_job *j = c->job;
     if (j->is_query) {
-        const struct query_ran ran = { .query = promql_text(j->expr), .start_ms = j->run.start_ms, .end_ms = j->run.end_ms,
-                                       .step_ms = j->run.step_ms, .failed = j->failed.code == ERR_NONE ? NULL : &j->failed,
-                                       .stats = &j->ran, .queued_s = j->queued_s, .arg = c, .origin = write_origin };
+        const struct query_ran ran = { .query = promql_text(j->expr),
+                                       .start_ms = j->run.start_ms,
+                                       .end_ms = j->run.end_ms,
+                                       .step_ms = j->run.step_ms,
+                                       .failed = j->failed.code == ERR_NONE ? NULL : &j->failed,
+                                       .stats = &j->ran,
+                                       .queued_s = j->queued_s,
+                                       .arg = c,
+                                       .origin = write_origin };
         query_log_end(q->log, q->place, &ran);
     }
     query_job_ended(&q->job);
@@ -72,7 +78,10 @@ void api_queries_run(void *api_queries, struct api_call *c)
 {
     const struct api_queries *to = api_queries;
     struct api_query *q = ARENA_NEW(c->req->arena, struct api_query);
-    q->job = (struct query_job){ .run = run, .refuse = refuse, .is_wanted = is_wanted, .stop = &c->job->stop,
+    q->job = (struct query_job){ .run = run,
+                                 .refuse = refuse,
+                                 .is_wanted = is_wanted,
+                                 .stop = &c->job->stop,
                                  .timeout_ms = c->job->timeout_ms };
     q->log = to->log;
     q->call = c;

@@ -45,7 +45,8 @@ static bool write_space(struct api_rules *r, struct str space, struct err *err)
     bool ok = true;
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
-    else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) && missing.code != ERR_NOT_FOUND)
+    else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) &&
+             missing.code != ERR_NOT_FOUND)
         ok = err_copy(err, &missing);
     buf_deinit(&path);
     buf_deinit(&text);
@@ -81,10 +82,14 @@ static bool load(struct api_rules *r, struct err *err)
     bool any;
     buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
     bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
-    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
+    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) &&
+        missing.code != ERR_NOT_FOUND)
         ok = err_copy(err, &missing);
     ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err);
-    if (ok && !save(r, &any, err)) { /* all of it is in `groups` already: a disk that is full does not end the start */
+    if (ok &&
+        !save(
+            r, &any,
+            err)) { /* all of it is in `groups` already: a disk that is full does not end the start */
         ok = err->code == ERR_LIMIT;
         if (ok)
             log_warn("The files of the API's rules were not written anew", LOG_ERR(err));
@@ -151,7 +156,8 @@ static void summarize(void *arg)
 
 /* ---- clients ---- */
 
-void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g), void *arg)
+void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g),
+                    void *arg)
 {
     lock_take(&r->lock);
     for (size_t i = 0; i < r->groups.n; i++)
@@ -160,7 +166,8 @@ void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct a
     lock_give(&r->lock);
 }
 
-static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *out, struct err *err)
+static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *out,
+                        struct err *err)
 {
     const struct api_group *one = api_groups_get(&r->groups, q->space, q->group);
     if (q->group.n) {
@@ -181,11 +188,14 @@ static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, s
 }
 
 /* Checked as a rule file is. */
-static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news, struct err *err)
+static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news,
+                      struct err *err)
 {
     const struct config *c = reload_config(r->process->reload);
     const bool legacy = c && str_eq(c->global.prometheus.scrape.validation, STR("legacy"));
-    const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8, .features = r->features, .is_group = true };
+    const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8,
+                                               .features = r->features,
+                                               .is_group = true };
     struct rule_file f;
     struct buf text = { 0 };
     config_release(c);
@@ -195,7 +205,8 @@ static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, str
             buf_printf(&text, "%s%.*s", i ? ", " : "", STR_ARG(f.errors[i]));
     if (ok) {
         rule_file_write_group(&f, 0, &text);
-        ok = api_groups_set(&r->groups, q->space, f.groups[0].name, buf_view(&text), clock_wall_ms(), news, err);
+        ok = api_groups_set(&r->groups, q->space, f.groups[0].name, buf_view(&text),
+                            clock_wall_ms(), news, err);
     } else {
         err_set(err, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
     }
@@ -204,22 +215,26 @@ static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, str
     return ok;
 }
 
-static bool delete_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news, struct err *err)
+static bool delete_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news,
+                          struct err *err)
 {
     bool any = false, ok = true;
     for (size_t i = 0; ok && i < r->groups.n; i++) {
         const struct api_group *g = r->groups.v[i];
-        if (g->text.n == 0 || !str_eq(g->space, q->space) || (q->group.n && !str_eq(g->name, q->group)))
+        if (g->text.n == 0 || !str_eq(g->space, q->space) ||
+            (q->group.n && !str_eq(g->name, q->group)))
             continue;
         any = true;
         ok = api_groups_set(&r->groups, g->space, g->name, STR_EMPTY, clock_wall_ms(), news, err);
     }
     if (!any)
-        return err_set(err, ERR_NOT_FOUND, "%s does not exist", q->group.n ? "group" : "group namespace");
+        return err_set(err, ERR_NOT_FOUND, "%s does not exist",
+                       q->group.n ? "group" : "group namespace");
     return ok;
 }
 
-bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf *out, struct err *err)
+bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf *out,
+                   struct err *err)
 {
     struct api_rules *r = api_rules;
     struct buf news = { 0 };
@@ -243,7 +258,8 @@ bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf
 
 /* ---- life ---- */
 
-bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out, struct err *err)
+bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
+                     struct err *err)
 {
     struct api_rules *r = MEM_NEW(struct api_rules);
     *out = r;

@@ -14,9 +14,10 @@
 struct auto_reload {
     const struct process *process;
     struct loop_timer timer;
-    const struct config *named; /* retained: whose files are looked at; the last that could be read, whether it came into force or not */
+    const struct config *
+        named; /* retained: whose files are looked at; the last that could be read, whether it came into force or not */
     struct buf config, others; /* names of the files, each with the hash of its content */
-    bool failed; /* the last reload */
+    bool failed;               /* the last reload */
 };
 
 static void add_file(struct auto_reload *a, struct str path, struct buf *all)
@@ -102,13 +103,15 @@ void auto_reload_reading(struct auto_reload *a)
 struct auto_reload *auto_reload_new(const struct process *p, const struct config *first)
 {
     struct auto_reload *a = MEM_NEW(struct auto_reload);
-    const int64_t asked_ms = p->options->config_auto_reload_interval_ms, interval_ms = asked_ms > INTERVAL_MS_MIN ? asked_ms : INTERVAL_MS_MIN;
+    const int64_t asked_ms = p->options->config_auto_reload_interval_ms,
+                  interval_ms = asked_ms > INTERVAL_MS_MIN ? asked_ms : INTERVAL_MS_MIN;
     a->process = p;
     a->named = config_retain(first);
     auto_reload_reading(a);
     log_info("Automatic configuration file reloading enabled", LOG_DUR("interval", interval_ms));
     a->timer = (struct loop_timer){ .fire = look, .arg = a };
-    reload_add(p->reload, &(struct reload_participant){ .arg = a, .prepare = remember, .ended = ended });
+    reload_add(p->reload,
+               &(struct reload_participant){ .arg = a, .prepare = remember, .ended = ended });
     loop_timer_every(p->loop, &a->timer, interval_ms);
     return a;
 }

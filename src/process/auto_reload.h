@@ -11,7 +11,8 @@
 struct auto_reload;
 /* `first` was read a moment ago. Before any other participant is added: what those read must not be newer than what is remembered of it. */
 struct auto_reload *auto_reload_new(const struct process *p, const struct config *first);
-void auto_reload_reading(struct auto_reload *a); /* the configuration is about to be read again; NULL is fine */
+void auto_reload_reading(
+    struct auto_reload *a); /* the configuration is about to be read again; NULL is fine */
 void auto_reload_free(struct auto_reload *a); /* after reload_free; NULL is fine */
 
 #endif

@@ -47,7 +47,8 @@ static inline bool feature_on(const struct features *f, enum feature which)
 MUST_CHECK bool features_parse(struct features *f, struct str_list lists, struct err *err);
 /* A name that nobody knows ends an Alertmanager: ERR_INVALID "unknown option 'x' for --enable-feature". A Prometheus, whose names come and go
  * with its versions, warns. */
-MUST_CHECK bool features_check_names(const struct features *f, bool has_prometheus, struct err *err);
+MUST_CHECK bool features_check_names(const struct features *f, bool has_prometheus,
+                                     struct err *err);
 enum matcher_mode features_matcher_mode(const struct features *f);
 void features_log(const struct features *f); /* one warning each */
 

@@ -49,7 +49,8 @@ static struct str flag_text(struct arena *a, const void *values, const struct fl
     return arena_str_take(a, &b);
 }
 
-const struct http_param *flag_values(struct arena *a, const struct command *c, const void *values, size_t *count)
+const struct http_param *flag_values(struct arena *a, const struct command *c, const void *values,
+                                     size_t *count)
 {
     struct http_param *v = arena_alloc_array(a, c->flags_count, sizeof *v);
     *count = 0;
@@ -57,20 +58,25 @@ const struct http_param *flag_values(struct arena *a, const struct command *c, c
         if (c->flags[i].kind == FLAG_HEADING)
             continue;
         const struct str text = flag_text(a, values, &c->flags[i]);
-        v[(*count)++] = (struct http_param){ str_c(c->flags[i].name), c->flags[i].secret && text.n ? STR("<secret>") : text };
+        v[(*count)++] =
+            (struct http_param){ str_c(c->flags[i].name),
+                                 c->flags[i].secret && text.n ? STR("<secret>") : text };
     }
     qsort(v, *count, sizeof *v, by_name);
     return v;
 }
 
-const struct api_flag *flag_list(struct arena *a, const struct command *c, const struct options *o, size_t *count)
+const struct api_flag *flag_list(struct arena *a, const struct command *c, const struct options *o,
+                                 size_t *count)
 {
     char name[] = "tocsin", *argv[] = { name, NULL };
     struct options defaults = { 0 };
     struct err err = { 0 };
-    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, c, 1, argv, &err);
+    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, c, 1,
+                                 argv, &err);
     ASSERT(ok); /* no flag is required */
-    const struct http_param *given = flag_values(a, c, o, count), *usual = flag_values(a, c, &defaults, count);
+    const struct http_param *given = flag_values(a, c, o, count),
+                            *usual = flag_values(a, c, &defaults, count);
     struct api_flag *v = arena_alloc_array(a, *count, sizeof *v);
     for (size_t i = 0; i < *count; i++)
         v[i] = (struct api_flag){ given[i].name, given[i].value, usual[i].value };

@@ -51,8 +51,11 @@ static void look(void *arg)
         loop_timer_in(d->loop, &d->timer, DRAIN_POLL_MS);
 }
 
-void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg), void *arg)
+void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg),
+                       void *arg)
 {
-    struct drain d = { t->loop, { .fire = look, .arg = &d }, mono_add(clock_mono(), most_ms), is_through, arg };
+    struct drain d = {
+        t->loop, { .fire = look, .arg = &d }, mono_add(clock_mono(), most_ms), is_through, arg
+    };
     loop_thread_stop_by(t, look, &d);
 }

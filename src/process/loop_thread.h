@@ -13,11 +13,14 @@ struct loop_thread {
     struct loop_call last;
 };
 
-MUST_CHECK bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop, struct err *err);
+MUST_CHECK bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop,
+                                  struct err *err);
 
 /* Each takes its turn behind what was posted before, and joins. */
 void loop_thread_stop(struct loop_thread *t);
-void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *arg); /* `end` sees to it that the loop stops */
-void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg), void *arg); /* asked on the loop */
+void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg),
+                         void *arg); /* `end` sees to it that the loop stops */
+void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg),
+                       void *arg); /* asked on the loop */
 
 #endif

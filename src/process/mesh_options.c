@@ -35,7 +35,8 @@ struct gossip_keyring *mesh_options_keys(const struct options *o, struct fs *fs,
     return k;
 }
 
-bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io, struct err *err)
+bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io,
+                       struct err *err)
 {
     const int64_t ms = 1000000;
     io->bind = o->cluster_listen_address;
@@ -89,7 +90,9 @@ static void look(void *arg)
         return;
     if (!load_tls(m->process->options->cluster_tls_config, m->process->fs, &fresh, &err)) {
         if (!m->tls_failed)
-            log_error("a certificate of the cluster has changed, and cannot be read; the old one stays in use", LOG_ERR(&err));
+            log_error("a certificate of the cluster has changed, and cannot be read; the old one "
+                      "stays in use",
+                      LOG_ERR(&err));
         m->tls_failed = true;
         mesh_options_release(&fresh);
         return;
@@ -102,9 +105,13 @@ static void look(void *arg)
     m->tls_failed = false;
 }
 
-bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io, struct err *err)
+bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io,
+               struct err *err)
 {
-    *m = (struct mesh){ .process = p, .loop = io->loop, .tls_client = io->tls_client, .tls_server = io->tls_server,
+    *m = (struct mesh){ .process = p,
+                        .loop = io->loop,
+                        .tls_client = io->tls_client,
+                        .tls_server = io->tls_server,
                         .tls_timer = { .fire = look, .arg = m } };
     gossip_stats_init(&m->stats);
     io->stats = &m->stats;

@@ -9,7 +9,8 @@
 #include "process/process.h"
 
 /* All that flags say. ERR_*: a key or TLS file is bad, and nothing has to be released. */
-MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io, struct err *err);
+MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs,
+                                  struct gossip_io_options *io, struct err *err);
 void mesh_options_release(struct gossip_io_options *io); /* if no mesh is opened with them */
 /* Whether tocsin's own records are told to members and heard from them: the mesh must be no way around the web port's passwords.
  * closed: as in struct gossip_io_options. */
@@ -32,8 +33,10 @@ struct mesh {
     struct loop_timer tls_timer;
 };
 /* Takes over `io`, which has its flags, its events and a loop that does not run yet. Binds; sends nothing. */
-MUST_CHECK bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io, struct err *err);
+MUST_CHECK bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io,
+                          struct err *err);
 void mesh_close(struct mesh *m); /* the loop runs no more, and is still there; zeroed is fine */
-MUST_CHECK struct gossip_keyring *mesh_options_keys(const struct options *o, struct fs *fs, struct err *err);
+MUST_CHECK struct gossip_keyring *mesh_options_keys(const struct options *o, struct fs *fs,
+                                                    struct err *err);
 
 #endif

@@ -11,7 +11,7 @@
 
 struct options {
     /* both halves */
-    struct str_list config_files; /* At least one. */
+    struct str_list config_files;                                 /* At least one. */
     bool storage_path_on_command_line, tsdb_path_on_command_line; /* See app/data_dirs.h. */
     bool config_check; /* --config.check, --dry-run: say what would run, and end */
     struct str_list web_listen_addresses; /* empty: :9093 and/or :9090 by what runs */
@@ -69,13 +69,14 @@ struct options {
     int64_t web_read_timeout_ms;
     int64_t web_max_connections;
     int64_t web_max_notifications_subscribers;
-    struct str web_user_assets, web_page_title, web_console_templates, web_console_libraries, web_local_assets;
+    struct str web_user_assets, web_page_title, web_console_templates, web_console_libraries,
+        web_local_assets;
     bool web_enable_lifecycle;
     bool web_enable_admin_api;
     bool web_enable_remote_write_receiver;
     struct str_list web_remote_write_messages;
     bool web_enable_otlp_receiver;
-    struct str ruler_path; /* rules over the API; empty: none */
+    struct str ruler_path;       /* rules over the API; empty: none */
     bool ha_enable, ha_fill_gap; /* the HA tracker: pairs that push the same */
     int64_t ha_update_timeout_ms, ha_update_jitter_ms, ha_failover_timeout_ms, ha_clusters_max;
     struct str ha_cluster_label;
@@ -87,7 +88,8 @@ struct options {
     /* --agent: these take the place of the store's own (main.c). */
     bool agent, agent_wal_compression, agent_no_lockfile;
     struct str agent_path, agent_wal_compression_type;
-    int64_t agent_wal_segment_bytes, agent_truncate_ms, agent_retention_min_ms, agent_retention_max_ms, agent_checkpoint_batch;
+    int64_t agent_wal_segment_bytes, agent_truncate_ms, agent_retention_min_ms,
+        agent_retention_max_ms, agent_checkpoint_batch;
     bool agent_checkpoint_from_memory;
     int64_t tsdb_retention_ms; /* 0: not given */
     int64_t tsdb_retention_bytes;
@@ -100,8 +102,9 @@ struct options {
     struct str tsdb_wal_compression_type;
     int64_t tsdb_samples_per_chunk, tsdb_compaction_delay_max_percent, tsdb_block_reload_ms;
     bool tsdb_allow_overlapping_compaction;
-    struct str objstore_config, objstore_config_file; /* a bucket for the store's blocks, in YAML; both empty: none */
-    struct str grpc_address;                          /* StoreAPI; empty: not served */
+    struct str objstore_config,
+        objstore_config_file; /* a bucket for the store's blocks, in YAML; both empty: none */
+    struct str grpc_address;  /* StoreAPI; empty: not served */
     struct str grpc_cert_file, grpc_key_file, grpc_client_ca_file, grpc_min_tls_version;
     int64_t remote_flush_deadline_ms;
     int64_t remote_log_max_bytes;
@@ -113,7 +116,8 @@ struct options {
     int64_t alertmanager_queue_capacity, alertmanager_batch_size;
     bool alertmanager_drain_on_shutdown;
     int64_t query_lookback_delta_ms, query_timeout_ms;
-    struct str_list query_replica_labels; /* what external labels of replicas differ in; none: they are not asked */
+    struct str_list
+        query_replica_labels; /* what external labels of replicas differ in; none: they are not asked */
     int64_t query_max_concurrency, query_max_samples;
     bool scrape_adjust_timestamps;
     int64_t scrape_timestamp_tolerance_ns;

@@ -28,19 +28,29 @@ static bool take_body(struct http_response *res, struct buf *out, struct err *er
     return ok || err_set(err, ERR_UNAVAILABLE, "the answer is cut off");
 }
 
-bool own_api_get(struct api_v1 *api, const struct config *config, struct arena *a, struct str path_and_query, struct str *data, struct err *err)
+bool own_api_get(struct api_v1 *api, const struct config *config, struct arena *a,
+                 struct str path_and_query, struct str *data, struct err *err)
 {
     size_t mark = str_find_byte(path_and_query, '?');
-    struct str path = arena_printf(a, "/%.*s", STR_ARG(str_sub(path_and_query, 0, mark))), query = str_from(path_and_query, mark + 1);
-    struct own_call o = { .req = { .method = STR("GET"), .path = path, .target = path, .query = query, .arena = a } };
+    struct str path = arena_printf(a, "/%.*s", STR_ARG(str_sub(path_and_query, 0, mark))),
+               query = str_from(path_and_query, mark + 1);
+    struct own_call o = {
+        .req = { .method = STR("GET"), .path = path, .target = path, .query = query, .arena = a }
+    };
     struct buf body = { 0 };
-    o.call = (struct api_call){ .req = &o.req, .res = &o.res, .now = clock_wall(), .finish = finish, .v1 = api, .config = config };
+    o.call = (struct api_call){ .req = &o.req,
+                                .res = &o.res,
+                                .now = clock_wall(),
+                                .finish = finish,
+                                .v1 = api,
+                                .config = config };
     http_params_parse(a, query, &o.call.params);
     sem_init(&o.answered, 0, 0);
     api_v1_handle(&o.call, path);
     while (sem_wait(&o.answered) != 0)
         continue;
-    bool ok = take_body(&o.res, &body, err) && store_topic_data(a, arena_str(a, buf_view(&body)), o.res.status, data, err);
+    bool ok = take_body(&o.res, &body, err) &&
+              store_topic_data(a, arena_str(a, buf_view(&body)), o.res.status, data, err);
     buf_deinit(&body);
     buf_deinit(&o.res.body);
     return ok;

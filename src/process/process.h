@@ -18,18 +18,21 @@ struct process {
     struct features features;
     bool is_ruler; /* of Thanos's kind */
     struct str hostname, external_url;
-    struct str_list listen_addresses; /* The bound addresses of the web server, as "ip:port". A ruler has none. */
+    struct str_list
+        listen_addresses; /* The bound addresses of the web server, as "ip:port". A ruler has none. */
     uint64_t seed;
     struct fs *fs;
     struct loop *loop; /* main's */
     struct reload *reload;
     const struct web_access *web; /* who may talk to the server; a ruler has none */
     struct metric_registry *registry;
-    atomic_bool *wants_memory; /* set again and again while it is short; the alert half takes it back, and lets go what it can */
+    atomic_bool *
+        wants_memory; /* set again and again while it is short; the alert half takes it back, and lets go what it can */
 
     struct { /* the alert half, for the other one; zeroed if it does not run */
         void (*ask)(void *arg, struct api_ask *q);
-        void (*tell)(void *arg, struct str key, struct str bytes); /* to the other replicas, by its mesh */
+        void (*tell)(void *arg, struct str key,
+                     struct str bytes); /* to the other replicas, by its mesh */
         void *arg;
         uint64_t source; /* what this node's rules are to it */
     } alerts;

@@ -39,7 +39,8 @@ struct protection {
 
 static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct protection_stats, shedding, "tocsin_memory_shedding",
-           "Load shedding level under --memory.limit: 0 is normal, 1 rejects queries, 2 also rejects new series."),
+           "Load shedding level under --memory.limit: 0 is normal, 1 rejects queries, 2 also "
+           "rejects new series."),
     METRIC(GAUGE, struct protection_stats, protective, "tocsin_protective_mode",
            "1 while the server runs in safe mode after consecutive crashes."),
 };
@@ -47,8 +48,11 @@ static const struct metric_desc metrics[] = {
 const char *protection_refuses_queries(const struct protection *p)
 {
     if (p && gauge_get(&p->stats.protective) > 0)
-        return "protective mode: the server died several times in a row, and answers no queries for some minutes or until a reload";
-    return p && gauge_get(&p->stats.shedding) > 0 ? "the server is close to its --memory.limit and answers no queries" : NULL;
+        return "protective mode: the server died several times in a row, and answers no queries "
+               "for some minutes or until a reload";
+    return p && gauge_get(&p->stats.shedding) > 0
+               ? "the server is close to its --memory.limit and answers no queries"
+               : NULL;
 }
 
 bool protection_holds_rules(const struct protection *p)
@@ -63,7 +67,8 @@ static void look(void *arg)
     static const char *const says[] = {
         [SHED_NOTHING] = "There is memory again: nothing is refused",
         [SHED_QUERIES] = "Memory is short: queries are refused; rules and alerts go on",
-        [SHED_SERIES] = "Memory is short: queries and new series are refused; rules and alerts go on",
+        [SHED_SERIES] =
+            "Memory is short: queries and new series are refused; rules and alerts go on",
     };
     struct protection *p = arg;
     mono_ms now = clock_mono();
@@ -76,7 +81,8 @@ static void look(void *arg)
     if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->db)))
         return;
     enum shed_level level = p->shedding.level;
-    log_warn(says[level], LOG_INT("used_bytes", used), LOG_INT("limit_bytes", p->shedding.limit_bytes));
+    log_warn(says[level], LOG_INT("used_bytes", used),
+             LOG_INT("limit_bytes", p->shedding.limit_bytes));
     tsdb_cap_series(*p->db, level == SHED_SERIES);
     gauge_set(&p->stats.shedding, level);
 }
@@ -116,7 +122,8 @@ static struct life open_life(struct protection *p)
         else
             fs->close(fs, f);
     }
-    return (struct life){ (enum life_stage)bytes[AT_STAGE], get_be32(bytes + AT_DEATHS), get_be64(bytes + AT_OOM_KILLS) };
+    return (struct life){ (enum life_stage)bytes[AT_STAGE], get_be32(bytes + AT_DEATHS),
+                          get_be64(bytes + AT_OOM_KILLS) };
 }
 
 static void rules_back(void *arg)
@@ -163,7 +170,8 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     reload_committed(rc);
 }
 
-struct protection *protection_new(const struct process *process, uint64_t limit_bytes, struct tsdb *const *db)
+struct protection *protection_new(const struct process *process, uint64_t limit_bytes,
+                                  struct tsdb *const *db)
 {
     struct protection *p = MEM_NEW(struct protection);
     p->process = process;
@@ -185,8 +193,10 @@ struct protection *protection_new(const struct process *process, uint64_t limit_
     if (p->birth.deaths >= PROTECT_DEATHS) {
         gauge_set(&p->stats.protective, 1);
         atomic_store(&p->holds_rules, p->birth.rules_ms > 0);
-        log_error("Starting in protective mode: no rules and no queries until the log is read, and for these times after it; a reload ends that",
-                  LOG_INT("deaths", p->birth.deaths), LOG_CSTR("last", p->birth.cause), LOG_INT("rules_seconds", p->birth.rules_ms / 1000),
+        log_error("Starting in protective mode: no rules and no queries until the log is read, and "
+                  "for these times after it; a reload ends that",
+                  LOG_INT("deaths", p->birth.deaths), LOG_CSTR("last", p->birth.cause),
+                  LOG_INT("rules_seconds", p->birth.rules_ms / 1000),
                   LOG_INT("queries_seconds", p->birth.queries_ms / 1000));
     }
     return p;

@@ -11,7 +11,8 @@
 struct protection;
 /* Before the store opens; *db is open by the first configuration, which ends the start, as a further one ends protective mode. If the
  * file cannot be kept, deaths are not counted. limit_bytes 0: none. */
-struct protection *protection_new(const struct process *process, uint64_t limit_bytes, struct tsdb *const *db);
+struct protection *protection_new(const struct process *process, uint64_t limit_bytes,
+                                  struct tsdb *const *db);
 void protection_free(struct protection *p); /* an orderly end; NULL is fine */
 
 /* NULL holds nothing back. */

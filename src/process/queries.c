@@ -36,8 +36,8 @@ struct job_queue {
 
 struct queries {
     struct queries_options o;
-    struct lock lock;          /* guards all that follows; rank: above the HTTP server's */
-    pthread_cond_t work, watch; /* something to run; something to watch */
+    struct lock lock;               /* guards all that follows; rank: above the HTTP server's */
+    pthread_cond_t work, watch;     /* something to run; something to watch */
     struct job_queue rules, people; /* waiting */
     struct query_job *running;
     size_t people_running, busy, idle_threads, threads_count;
@@ -65,7 +65,8 @@ static void queue_add(struct job_queue *q, struct query_job *j)
 }
 
 /* Takes out what *link points at; `before` is the job before it. */
-static struct query_job *queue_take(struct job_queue *q, struct query_job **link, struct query_job *before)
+static struct query_job *queue_take(struct job_queue *q, struct query_job **link,
+                                    struct query_job *before)
 {
     struct query_job *j = *link;
     *link = j->next;
@@ -158,7 +159,9 @@ static void run_thread(void *arg)
 /* With the lock held, or before there is a second thread. */
 static bool make_thread(struct queries *s, struct err *err)
 {
-    if (!thread_start_deep(&s->threads[s->threads_count], s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES, run_thread, s, err))
+    if (!thread_start_deep(&s->threads[s->threads_count],
+                           s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES,
+                           run_thread, s, err))
         return false;
     s->threads_count++;
     return true;
@@ -217,7 +220,8 @@ static void watch_thread(void *arg)
         }
         watch_wait(s);
         look_at_running(s);
-        for (struct query_job *j; (j = take_unwanted(s, &s->people)) || (j = take_unwanted(s, &s->rules));) {
+        for (struct query_job *j;
+             (j = take_unwanted(s, &s->people)) || (j = take_unwanted(s, &s->rules));) {
             lock_give(&s->lock);
             j->refuse(j, "query was canceled in query queue");
             lock_take(&s->lock);
@@ -253,8 +257,10 @@ void queries_submit(struct queries *s, struct query_job *j)
         if (s->busy == 0)
             pthread_cond_signal(&s->watch);
         busy_change(s, true);
-        if (runnable(s) > s->idle_threads && s->threads_count < s->o.concurrency + s->o.rule_threads && !make_thread(s, &err))
-            log_warn("No more threads for queries", LOG_INT("threads", s->threads_count), LOG_ERR(&err));
+        if (runnable(s) > s->idle_threads &&
+            s->threads_count < s->o.concurrency + s->o.rule_threads && !make_thread(s, &err))
+            log_warn("No more threads for queries", LOG_INT("threads", s->threads_count),
+                     LOG_ERR(&err));
         pthread_cond_signal(&s->work);
     }
     lock_give(&s->lock);
@@ -269,7 +275,9 @@ bool queries_start(const struct queries_options *o, struct queries **out, struct
     struct queries *s = MEM_NEW(struct queries);
     pthread_condattr_t attr;
     s->o = *o;
-    s->o.concurrency = o->concurrency < 1 ? 1 : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX : o->concurrency;
+    s->o.concurrency = o->concurrency < 1                     ? 1
+                       : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX
+                                                              : o->concurrency;
     s->threads = mem_alloc_array(s->o.concurrency + s->o.rule_threads, sizeof *s->threads);
     lock_init(&s->lock);
     pthread_condattr_init(&attr);
@@ -279,9 +287,11 @@ bool queries_start(const struct queries_options *o, struct queries **out, struct
     pthread_condattr_destroy(&attr);
     gauge_set(&s->stats.concurrent_max, (double)s->o.concurrency);
     if (o->registry)
-        metric_registry_add(o->registry, query_metrics, ARRAY_LEN(query_metrics), &s->stats, NULL, NULL);
+        metric_registry_add(o->registry, query_metrics, ARRAY_LEN(query_metrics), &s->stats, NULL,
+                            NULL);
     *out = s;
-    return thread_start(&s->watch_thread, "query-watch", watch_thread, s, err) && make_thread(s, err);
+    return thread_start(&s->watch_thread, "query-watch", watch_thread, s, err) &&
+           make_thread(s, err);
 }
 
 void queries_stop(struct queries *s)

@@ -25,16 +25,21 @@ struct queries_options {
     struct metric_registry *registry; /* NULL: not measured */
     const char *thread_name;          /* NULL: "query" */
 };
-MUST_CHECK bool queries_start(const struct queries_options *o, struct queries **out, struct err *err);
+MUST_CHECK bool queries_start(const struct queries_options *o, struct queries **out,
+                              struct err *err);
 /* What waits is refused, what runs is stopped. NULL is fine. */
 void queries_stop(struct queries *s);
 
 /* Embedded in the asker's own struct. */
 struct query_job {
-    void (*run)(struct query_job *j);    /* on a query thread; calls query_job_ended() once, after which it may free the job */
-    void (*refuse)(struct query_job *j, const char *why); /* instead of run; the job is the asker's again */
-    bool (*is_wanted)(struct query_job *j); /* asked now and then, on another thread; NULL: always */
-    _Atomic int *stop;                      /* enum promql_stop, set from outside while it runs */
+    void (*run)(
+        struct query_job *
+            j); /* on a query thread; calls query_job_ended() once, after which it may free the job */
+    void (*refuse)(struct query_job *j,
+                   const char *why); /* instead of run; the job is the asker's again */
+    bool (*is_wanted)(
+        struct query_job *j); /* asked now and then, on another thread; NULL: always */
+    _Atomic int *stop;        /* enum promql_stop, set from outside while it runs */
     int64_t timeout_ms;
     bool is_rule;
 

@@ -5,8 +5,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/clock_io.h"
-#include "promql/active_log.h"
 #include "process/queries.h"
+#include "promql/active_log.h"
 
 struct query_log_stats {
     struct gauge enabled;
@@ -25,15 +25,19 @@ struct query_log {
 static const double duration_quantiles[] = { 0.5, 0.9, 0.99 };
 static const double duration_bounds[] = { 0.01, 0.1, 1, 10 };
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct query_log_stats, enabled, "prometheus_engine_query_log_enabled", "1 if queries are written to a query_log_file, otherwise 0."),
+    METRIC(GAUGE, struct query_log_stats, enabled, "prometheus_engine_query_log_enabled",
+           "1 if queries are written to a query_log_file, otherwise 0."),
     METRIC(COUNTER, struct query_log_stats, failures, "prometheus_engine_query_log_failures_total",
            "Entries that could not be written to the query_log_file."),
     METRIC(COUNTER, struct query_log_stats, samples, "prometheus_engine_query_samples_total",
            "Samples that PromQL queries selected from storage."),
-    METRIC_QUANTILES_VEC(struct query_log_stats, duration, "prometheus_engine_query_duration_seconds", "Time that PromQL queries spent in each phase, as a summary.", "slice",
-                         duration_quantiles),
-    METRIC_HIST_VEC(struct query_log_stats, duration_histogram, "prometheus_engine_query_duration_histogram_seconds",
-                    "Time that PromQL queries spent in each phase, as a histogram.", "slice", duration_bounds),
+    METRIC_QUANTILES_VEC(
+        struct query_log_stats, duration, "prometheus_engine_query_duration_seconds",
+        "Time that PromQL queries spent in each phase, as a summary.", "slice", duration_quantiles),
+    METRIC_HIST_VEC(struct query_log_stats, duration_histogram,
+                    "prometheus_engine_query_duration_histogram_seconds",
+                    "Time that PromQL queries spent in each phase, as a histogram.", "slice",
+                    duration_bounds),
 };
 
 static void tell_left_query(void *arg, struct str json)
@@ -49,13 +53,15 @@ static void measure(struct query_log_stats *s, const char *slice, double seconds
     histogram_observe(metric_vec_histogram(s->duration_histogram, &name), seconds);
 }
 
-struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots, struct metric_registry *registry)
+struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
+                                struct metric_registry *registry)
 {
     struct query_log *l = MEM_NEW(struct query_log);
     struct err err = { 0 };
     l->fs = fs;
     lock_init(&l->lock);
-    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX; /* the rest is for rules */
+    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots
+                                            : 2 * QUERIES_RUNNING_MAX; /* the rest is for rules */
     if (dir.n && !active_log_open(fs, dir, slots, tell_left_query, NULL, &l->active, &err))
         log_error("Error opening the log of active queries", LOG_ERR(&err));
     metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);

@@ -7,16 +7,20 @@
 
 #include "base/fs.h"
 #include "base/metric.h"
-#include "json/writer.h"
 #include "promql/promql.h"
+#include "json/writer.h"
 
 struct query_log;
-struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots, struct metric_registry *registry);
+struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
+                                struct metric_registry *registry);
 void query_log_free(struct query_log *l); /* NULL is fine */
 /* Opens a file beside the one that is written; NULL for an empty path. Relative to the process. */
-MUST_CHECK bool query_log_open(struct query_log *l, struct str path, struct fs_file **file, struct err *err);
-void query_log_to(struct query_log *l, struct fs_file *file); /* takes it over and closes the one before; NULL: none */
-void query_log_drop(struct query_log *l, struct fs_file *file); /* it was opened in vain; NULL is fine */
+MUST_CHECK bool query_log_open(struct query_log *l, struct str path, struct fs_file **file,
+                               struct err *err);
+void query_log_to(struct query_log *l,
+                  struct fs_file *file); /* takes it over and closes the one before; NULL: none */
+void query_log_drop(struct query_log *l,
+                    struct fs_file *file); /* it was opened in vain; NULL is fine */
 
 /* A place for query_log_end(). */
 size_t query_log_begin(struct query_log *l, struct str query);

@@ -80,14 +80,16 @@ static void end(struct reload *r, bool ok)
 
 static void refuse(struct reload *r, const char *what)
 {
-    log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path), LOG_ERR(&r->err));
+    log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path),
+              LOG_ERR(&r->err));
     end(r, false);
 }
 
 static void warn_of_secret(void *arg, struct str field, const struct err *err)
 {
     (void)arg;
-    log_error("A secret cannot be read: what needs it will fail", LOG_STR("field", field), LOG_ERR(err));
+    log_error("A secret cannot be read: what needs it will fail", LOG_STR("field", field),
+              LOG_ERR(err));
 }
 
 static void all_committed(struct reload *r)
@@ -126,7 +128,8 @@ static bool prepare_all(struct reload *r, struct config *c)
     for (size_t i = 0; i < r->count; i++) {
         const struct reload_participant *p = &r->participants[i];
         r->prepared[i] = NULL;
-        if ((!p->check || p->check(c, &r->err)) && (!p->prepare || p->prepare(p->arg, c, &r->prepared[i], &r->err)))
+        if ((!p->check || p->check(c, &r->err)) &&
+            (!p->prepare || p->prepare(p->arg, c, &r->prepared[i], &r->err)))
             continue;
         while (i-- > 0)
             if (r->participants[i].drop)
@@ -143,7 +146,9 @@ static void commit_all(struct reload *r)
     r->committing = r->count + 1; /* one for this function: nobody ends the reload under it */
     for (size_t i = 0; i < r->count; i++) {
         const struct reload_participant *p = &r->participants[i];
-        r->commits[i] = (struct reload_commit){ .reload = r, .config = r->next, .done = { .run = one_committed, .arg = r } };
+        r->commits[i] = (struct reload_commit){ .reload = r,
+                                                .config = r->next,
+                                                .done = { .run = one_committed, .arg = r } };
         if (p->commit)
             p->commit(p->arg, r->prepared[i], &r->commits[i]);
         else
@@ -173,7 +178,8 @@ static void begin(void *arg)
     take_asks(r);
     lock_give(&r->lock);
     r->err = (struct err){ 0 };
-    log_info("Loading configuration file", LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path));
+    log_info("Loading configuration file", LOG_STR("component", STR("configuration")),
+             LOG_STR("file", r->o.path));
     if (!r->o.load(r->o.arg, &c, &r->err))
         refuse(r, "Loading configuration file failed");
     else if (!prepare_all(r, c))

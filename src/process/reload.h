@@ -33,7 +33,8 @@ struct reload_participant {
     bool (*prepare)(void *arg, const struct config *c, void **prepared, struct err *err);
     /* Puts it into force, at once or later, and then calls reload_committed(commit), once. NULL: nothing to do. */
     void (*commit)(void *arg, void *prepared, struct reload_commit *commit);
-    void (*drop)(void *arg, void *prepared); /* another one refused; may be NULL if nothing is ever prepared */
+    void (*drop)(void *arg,
+                 void *prepared); /* another one refused; may be NULL if nothing is ever prepared */
     /* Reports the result for metrics and status; `at` is when a reload last succeeded. May be NULL. */
     void (*ended)(void *arg, bool ok, wall_ms at);
 };
@@ -50,7 +51,8 @@ struct reload *reload_new(const struct reload_options *options);
  * ERR_UNAVAILABLE. The configuration stays. NULL is fine. */
 void reload_stop(struct reload *r);
 void reload_free(struct reload *r); /* nobody asks for the configuration any more; NULL is fine */
-void reload_add(struct reload *r, const struct reload_participant *p); /* copied; before the first configuration */
+void reload_add(struct reload *r,
+                const struct reload_participant *p); /* copied; before the first configuration */
 
 /* Applies the first configuration, whose reference it takes over, and returns when all have committed, or with err when one
  * refused. Runs the loop meanwhile. */

@@ -16,7 +16,8 @@ struct remote_sending {
     struct remote_sender *sender;
     struct lock lock; /* guards pools. Rank: 1, held while targets are read */
     struct scrape_pools *pools;
-    struct tail_place since; /* where the log ended when the last configuration was prepared: new entries begin there */
+    struct tail_place
+        since; /* where the log ended when the last configuration was prepared: new entries begin there */
 
     struct reload_commit *commit;
     struct loop_call apply_call, flush_call;
@@ -85,8 +86,8 @@ static void apply(void *arg)
 {
     struct remote_sending *r = arg;
     const struct config *c = r->commit->config;
-    remote_sender_apply(r->sender, c->prometheus.remote_write, c->prometheus.remote_write_count, c->global.prometheus.external,
-                        (void *)(uintptr_t)c);
+    remote_sender_apply(r->sender, c->prometheus.remote_write, c->prometheus.remote_write_count,
+                        c->global.prometheus.external, (void *)(uintptr_t)c);
     reload_committed(r->commit);
 }
 
@@ -116,7 +117,8 @@ static bool is_through(void *sender)
     return remote_sender_is_through(sender);
 }
 
-bool remote_sending_start(const struct process *p, struct tsdb *db, struct remote_sending **out, struct err *err)
+bool remote_sending_start(const struct process *p, struct tsdb *db, struct remote_sending **out,
+                          struct err *err)
 {
     struct remote_sending *r = MEM_NEW(struct remote_sending);
     r->process = p;
@@ -126,13 +128,23 @@ bool remote_sending_start(const struct process *p, struct tsdb *db, struct remot
     r->loop = loop_new_timed("remote");
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     const struct remote_sender_options sender = {
-        .loop = r->loop, .fs = p->fs, .dir = buf_view(&r->dir), .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .registry = p->registry, .open_tail = open_tail, .log_end = log_end, .need_log = need_log, .families = families,
-        .arg = r, .retain = config_owner_retain, .release = config_owner_release,
+        .loop = r->loop,
+        .fs = p->fs,
+        .dir = buf_view(&r->dir),
+        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .registry = p->registry,
+        .open_tail = open_tail,
+        .log_end = log_end,
+        .need_log = need_log,
+        .families = families,
+        .arg = r,
+        .retain = config_owner_retain,
+        .release = config_owner_release,
     };
     r->sender = remote_sender_new(&sender);
     tsdb_on_commit(db, committed, r);
-    reload_add(p->reload, &(struct reload_participant){ .arg = r, .check = check, .commit = commit });
+    reload_add(p->reload,
+               &(struct reload_participant){ .arg = r, .check = check, .commit = commit });
     *out = r;
     return loop_thread_start(&r->thread, "remote", r->loop, err);
 }
@@ -143,7 +155,8 @@ void remote_sending_stop(struct remote_sending *r)
         return;
     r->flush_call = (struct loop_call){ .run = flush, .arg = r->sender };
     loop_post(r->loop, &r->flush_call);
-    loop_thread_drain(&r->thread, r->process->options->remote_flush_deadline_ms, is_through, r->sender);
+    loop_thread_drain(&r->thread, r->process->options->remote_flush_deadline_ms, is_through,
+                      r->sender);
     tsdb_on_commit(r->db, NULL, NULL);
     remote_sender_free(r->sender);
     loop_free(r->loop);

@@ -11,7 +11,8 @@
 
 struct remote_sending;
 /* Before anybody writes to the store. */
-MUST_CHECK bool remote_sending_start(const struct process *p, struct tsdb *db, struct remote_sending **out, struct err *err);
+MUST_CHECK bool remote_sending_start(const struct process *p, struct tsdb *db,
+                                     struct remote_sending **out, struct err *err);
 /* Whose targets say what metrics mean; NULL: they are about to go. */
 void remote_sending_targets(struct remote_sending *r, struct scrape_pools *pools);
 /* Once nobody writes any more: what is there is sent within --storage.remote.flush-deadline. NULL is fine. */

@@ -32,7 +32,11 @@ bool shedding_step(struct shedding *s, mono_ms now, uint64_t used_bytes, uint64_
 #define PROTECT_QUERIES_MS 300000
 #define PROTECT_FORGET_MS  600000 /* who has run so long begins to count anew */
 
-enum life_stage { LIFE_STARTING = 's', LIFE_RUNNING = 'r', LIFE_CRASHED = 'c' }; /* on disk; any other value: an orderly end */
+enum life_stage {
+    LIFE_STARTING = 's',
+    LIFE_RUNNING = 'r',
+    LIFE_CRASHED = 'c'
+}; /* on disk; any other value: an orderly end */
 struct life {
     enum life_stage stage;
     uint32_t deaths;    /* in a row, before this life */

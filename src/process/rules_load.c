@@ -14,7 +14,8 @@ static void add_group(struct rules_loaded *l, struct rule_group *g)
     l->groups[l->n++] = g;
 }
 
-static void say(struct rules_loaded *l, const struct rules_load_options *o, struct str file, struct str error)
+static void say(struct rules_loaded *l, const struct rules_load_options *o, struct str file,
+                struct str error)
 {
     struct buf b = { 0 };
     buf_printf(&b, "%.*s: %.*s", STR_ARG(file), STR_ARG(error));
@@ -23,23 +24,30 @@ static void say(struct rules_loaded *l, const struct rules_load_options *o, stru
     if (o->report)
         o->report(o->report_arg, file, error);
     else
-        log_error("loading groups failed", LOG_STR("component", STR("rule manager")), LOG_STR("err", buf_view(&b)));
+        log_error("loading groups failed", LOG_STR("component", STR("rule manager")),
+                  LOG_STR("err", buf_view(&b)));
     buf_deinit(&b);
 }
 
 /* What is wrong is told here, all of it. */
-static bool load_text(struct rules_loaded *l, struct str path, struct str text, bool is_group, const struct rules_load_options *o)
+static bool load_text(struct rules_loaded *l, struct str path, struct str text, bool is_group,
+                      const struct rules_load_options *o)
 {
     const struct prometheus_global_config *global = &l->config->global.prometheus;
-    const struct rule_file_options options = { .names = str_eq(global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8,
-                                               .features = o->features, .of_ruler = o->of_ruler, .is_group = is_group };
+    const struct rule_file_options options = {
+        .names = str_eq(global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8,
+        .features = o->features,
+        .of_ruler = o->of_ruler,
+        .is_group = is_group
+    };
     struct rule_file f;
     struct err err = { 0 };
     bool ok = rule_file_parse(&f, text, &options);
     if (f.doc.goes_on)
         log_warn(RULE_FILE_GOES_ON, LOG_STR("file", path));
     for (size_t i = 0; ok && i < f.groups_count; i++) {
-        struct rule_group_spec spec = rule_file_spec(&f, i, path, global->evaluation_interval_ms, &f.arena);
+        struct rule_group_spec spec =
+            rule_file_spec(&f, i, path, global->evaluation_interval_ms, &f.arena);
         spec.features = o->features;
         spec.seed = o->seed;
         spec.restores = o->restores;
@@ -69,7 +77,8 @@ static bool load_file(struct rules_loaded *l, struct str path, const struct rule
     return ok;
 }
 
-struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options, struct err *err)
+struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options,
+                                struct err *err)
 {
     struct rules_loaded *l = MEM_NEW(struct rules_loaded);
     struct buf files = { 0 };
@@ -89,7 +98,8 @@ struct rules_loaded *rules_load(const struct config *c, const struct rules_load_
     if (ok && failed == 0)
         return l;
     if (ok)
-        err_set(err, ERR_INVALID, "error loading rules, previous rule set restored: %s", l->first.text);
+        err_set(err, ERR_INVALID, "error loading rules, previous rule set restored: %s",
+                l->first.text);
     rules_loaded_free(l);
     return NULL;
 }
@@ -116,13 +126,15 @@ static void load_group(void *arg, const struct api_group *g)
 {
     struct api_load *l = arg;
     struct buf other = { 0 };
-    if (map_get(&l->files, g->space)) /* a rule file has the name, and groups are told apart by it */
+    if (map_get(&l->files,
+                g->space)) /* a rule file has the name, and groups are told apart by it */
         buf_printf(&other, "api:%.*s", STR_ARG(g->space));
     (void)load_text(l->to, other.n ? buf_view(&other) : g->space, g->text, true, l->options);
     buf_deinit(&other);
 }
 
-void rules_load_api(struct rules_loaded *l, struct api_rules *api, const struct rules_load_options *options)
+void rules_load_api(struct rules_loaded *l, struct api_rules *api,
+                    const struct rules_load_options *options)
 {
     struct api_load load = { .to = l, .options = options };
     for (size_t i = 0; i < l->n; i++)

@@ -24,11 +24,14 @@ struct rules_load_options {
     void *report_arg;
 };
 /* All files of all patterns, each once; a file that is not there is fine. Every error is logged; *err has the first. */
-MUST_CHECK struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options, struct err *err);
+MUST_CHECK struct rules_loaded *rules_load(const struct config *c,
+                                           const struct rules_load_options *options,
+                                           struct err *err);
 /* What files have brought into force, without reading them again. */
 struct rules_loaded *rules_load_again(const struct config *c, const struct rule_list *in_force);
 /* Adds the groups of the API, whose file is their namespace. One that is wrong here, though its replica took it, is logged and left out. */
-void rules_load_api(struct rules_loaded *l, struct api_rules *api, const struct rules_load_options *options);
+void rules_load_api(struct rules_loaded *l, struct api_rules *api,
+                    const struct rules_load_options *options);
 void rules_loaded_free(struct rules_loaded *l);
 
 #endif

@@ -33,14 +33,14 @@ struct rules_thread {
     struct lock lock; /* guards `list`. Rank: leaf */
     struct rule_list *list;
 
-    bool loaded; /* main's: there was a configuration before */
-    struct rules_loaded *next;         /* main's until apply_call runs, as is the one after it */
+    bool loaded;               /* main's: there was a configuration before */
+    struct rules_loaded *next; /* main's until apply_call runs, as is the one after it */
     struct reload_commit *next_commit;
     struct reload_commit *commit; /* of the reload that is being put into force */
     struct loop_call apply_call, refresh_call;
-    atomic_bool refreshing; /* refresh_call is posted */
+    atomic_bool refreshing;      /* refresh_call is posted */
     struct rules_loaded *coming; /* of a reload; NULL: only groups of the API have changed */
-    bool pending; /* a change waits until the manager has settled */
+    bool pending;                /* a change waits until the manager has settled */
 };
 
 struct turn {
@@ -82,12 +82,18 @@ static void report(void *arg, const struct rule_report *r)
     struct turn *t = arg;
     static const struct promql_stats none;
     if (r->what) {
-        log_warn(r->what, LOG_STR("component", STR("rule manager")), LOG_STR("file", r->file), LOG_STR("group", r->group),
-                 LOG_STR("name", r->rule), LOG_INT("index", r->index), LOG_ERR(r->err));
+        log_warn(r->what, LOG_STR("component", STR("rule manager")), LOG_STR("file", r->file),
+                 LOG_STR("group", r->group), LOG_STR("name", r->rule), LOG_INT("index", r->index),
+                 LOG_ERR(r->err));
         return;
     }
-    const struct query_ran ran = { .query = r->query, .start_ms = r->at, .end_ms = r->at, .failed = r->err,
-                                   .stats = r->stats ? r->stats : &none, .arg = (void *)(uintptr_t)r, .origin = write_origin };
+    const struct query_ran ran = { .query = r->query,
+                                   .start_ms = r->at,
+                                   .end_ms = r->at,
+                                   .failed = r->err,
+                                   .stats = r->stats ? r->stats : &none,
+                                   .arg = (void *)(uintptr_t)r,
+                                   .origin = write_origin };
     query_log_end(t->rules->o.queries->log, r->begun, &ran);
 }
 
@@ -160,8 +166,12 @@ static void side_by_side(void *arg, void (*run_one)(void *ctx, size_t i), void *
         s.helping++;
     size_t helpers_count = s.helping;
     for (size_t i = 0; i < helpers_count; i++) {
-        helpers[i] = (struct helper){ .job = { .run = helper_run, .refuse = helper_refuse, .stop = &t->stop,
-                                               .timeout_ms = HELPER_MS_MAX, .is_rule = true }, .of = &s };
+        helpers[i] = (struct helper){ .job = { .run = helper_run,
+                                               .refuse = helper_refuse,
+                                               .stop = &t->stop,
+                                               .timeout_ms = HELPER_MS_MAX,
+                                               .is_rule = true },
+                                      .of = &s };
         queries_submit(r->o.queries->pools[API_V1_QUERIES], &helpers[i].job);
     }
     help(&s);
@@ -191,7 +201,8 @@ static void run(struct query_job *job)
 static bool is_wanted(struct query_job *job)
 {
     const struct turn *t = container_of(job, struct turn, job);
-    return !atomic_load(&t->rules->stopping) && (t->work.retires || !rule_group_in_the_way(t->work.group));
+    return !atomic_load(&t->rules->stopping) &&
+           (t->work.retires || !rule_group_in_the_way(t->work.group));
 }
 
 static void refuse(struct query_job *job, const char *why)
@@ -215,18 +226,35 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
     t->config = config_retain(r->config);
     t->done_call = (struct loop_call){ .run = done, .arg = t };
     t->world = (struct rule_world){
-        .storage = r->o.storage, .ask = r->o.ask, .ask_arg = r->o.ask_arg, .sink = r->o.sink, .external_url = r->o.process->external_url, .path_prefix = r->path_prefix,
-        .graph_before = r->o.graph_before, .graph_after = r->o.graph_after,
-        .external_labels = global->external, .query_offset_ms = global->rule_query_offset_ms,
-        .resend_ms = o->rules_resend_delay_ms, .outage_tolerance_ms = o->rules_for_outage_tolerance_ms,
+        .storage = r->o.storage,
+        .ask = r->o.ask,
+        .ask_arg = r->o.ask_arg,
+        .sink = r->o.sink,
+        .external_url = r->o.process->external_url,
+        .path_prefix = r->path_prefix,
+        .graph_before = r->o.graph_before,
+        .graph_after = r->o.graph_after,
+        .external_labels = global->external,
+        .query_offset_ms = global->rule_query_offset_ms,
+        .resend_ms = o->rules_resend_delay_ms,
+        .outage_tolerance_ms = o->rules_for_outage_tolerance_ms,
         .grace_ms = o->rules_for_grace_period_ms,
-        .query = { .lookback_ms = o->query_lookback_delta_ms, .subquery_step_ms = global->evaluation_interval_ms,
-                   .samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0, .features = r->o.features,
+        .query = { .lookback_ms = o->query_lookback_delta_ms,
+                   .subquery_step_ms = global->evaluation_interval_ms,
+                   .samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0,
+                   .features = r->o.features,
                    .stop = &t->stop },
-        .arg = t, .query_begins = query_begins, .report = report, .side_by_side = r->o.concurrent ? side_by_side : NULL,
+        .arg = t,
+        .query_begins = query_begins,
+        .report = report,
+        .side_by_side = r->o.concurrent ? side_by_side : NULL,
     };
-    t->job = (struct query_job){ .run = run, .refuse = refuse, .is_wanted = is_wanted, .stop = &t->stop,
-                                 .timeout_ms = o->query_timeout_ms, .is_rule = true };
+    t->job = (struct query_job){ .run = run,
+                                 .refuse = refuse,
+                                 .is_wanted = is_wanted,
+                                 .stop = &t->stop,
+                                 .timeout_ms = o->query_timeout_ms,
+                                 .is_rule = true };
     r->working++;
     queries_submit(r->o.queries->pools[API_V1_QUERIES], &t->job);
 }
@@ -245,7 +273,8 @@ static void advance(void *arg)
         submit(r, &work);
     rule_time due = rule_manager_deadline(r->manager), now = now_ns();
     if (due != INT64_MAX)
-        loop_timer_in(r->loop, &r->timer, due > now ? (due - now + RULE_NS_PER_MS - 1) / RULE_NS_PER_MS : 0);
+        loop_timer_in(r->loop, &r->timer,
+                      due > now ? (due - now + RULE_NS_PER_MS - 1) / RULE_NS_PER_MS : 0);
 }
 
 static void end_commit(struct rules_thread *r)
@@ -277,8 +306,11 @@ static void done(void *arg)
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct rules_thread *r = arg;
-    const struct rules_load_options options = { .fs = r->o.process->fs, .features = r->o.features, .seed = r->o.process->seed,
-                                                .restores = !r->loaded, .of_ruler = r->o.ask != NULL };
+    const struct rules_load_options options = { .fs = r->o.process->fs,
+                                                .features = r->o.features,
+                                                .seed = r->o.process->seed,
+                                                .restores = !r->loaded,
+                                                .of_ruler = r->o.ask != NULL };
     *prepared = rules_load(c, &options, err);
     return *prepared != NULL;
 }
@@ -292,7 +324,9 @@ static void drop(void *arg, void *prepared)
 static void apply_groups(struct rules_thread *r)
 {
     const struct config *before = r->config;
-    const struct rules_load_options options = { .features = r->o.features, .seed = r->o.process->seed, .restores = !before };
+    const struct rules_load_options options = { .features = r->o.features,
+                                                .seed = r->o.process->seed,
+                                                .restores = !before };
     struct rules_loaded *next = r->coming ? r->coming : rules_load_again(before, r->list);
     r->coming = NULL;
     r->config = config_retain(next->config);
@@ -375,16 +409,19 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     r->o = *options;
     arena_init(&r->arena, ARENA_NO_LIMIT);
     lock_init(&r->lock);
-    r->path_prefix = http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
+    r->path_prefix =
+        http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
     r->loop = loop_new_timed("rules");
     atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
-                               ? (int)p->options->rules_max_concurrent_evals : HELPERS_MAX);
+                               ? (int)p->options->rules_max_concurrent_evals
+                               : HELPERS_MAX);
     r->timer = (struct loop_timer){ .fire = advance, .arg = r };
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
     r->stats = rule_stats_new(p->registry);
     r->manager = rule_manager_new(r->stats, r->o.sink, p->options->cluster_peers.n > 0);
-    reload_add(p->reload, &(struct reload_participant){ .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
+    reload_add(p->reload, &(struct reload_participant){
+                              .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
     if (loop_thread_start(&r->thread, "rules", r->loop, err))
         return r;
     rules_thread_stop(r);

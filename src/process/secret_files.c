@@ -23,7 +23,8 @@ static void try_file(struct search *s, struct str name)
         return;
     buf_str(&path, name);
     struct stat st;
-    bool folder = stat(path.p, &st) == 0 && S_ISDIR(st.st_mode); /* what Docker makes of a mount whose file is missing */
+    bool folder = stat(path.p, &st) == 0 &&
+                  S_ISDIR(st.st_mode); /* what Docker makes of a mount whose file is missing */
     if (folder || access(path.p, R_OK) != 0) {
         err_errno(&err, folder ? EISDIR : errno, "open %s", path.p);
         s->say(s->arg, buf_view(&s->field), &err);
@@ -31,7 +32,8 @@ static void try_file(struct search *s, struct str name)
     buf_deinit(&path);
 }
 
-static void look_at_object(struct search *s, const struct bind_type *type, const char *object, bool is_header);
+static void look_at_object(struct search *s, const struct bind_type *type, const char *object,
+                           bool is_header);
 
 /* The objects that a pointer, a list or a map leads to. */
 static void look_at_each(struct search *s, const struct bind *row, const char *object)
@@ -39,7 +41,8 @@ static void look_at_each(struct search *s, const struct bind *row, const char *o
     size_t before = s->field.n;
     const char *v;
     memcpy(&v, object + row->offset, sizeof v);
-    size_t n = row->kind == BIND_KIND_POINTER ? v != NULL : *(const size_t *)(object + row->count_offset);
+    size_t n =
+        row->kind == BIND_KIND_POINTER ? v != NULL : *(const size_t *)(object + row->count_offset);
     for (size_t i = 0; i < n; i++, v += row->type->size) {
         if (row->kind == BIND_KIND_MAP)
             buf_printf(&s->field, ".%.*s", STR_ARG(*(const struct str *)v));
@@ -50,7 +53,8 @@ static void look_at_each(struct search *s, const struct bind *row, const char *o
     }
 }
 
-static void look_at_object(struct search *s, const struct bind_type *type, const char *object, bool is_header)
+static void look_at_object(struct search *s, const struct bind_type *type, const char *object,
+                           bool is_header)
 {
     size_t before = s->field.n;
     for (const struct bind *row = type->fields; row < type->fields + type->fields_count; row++) {
@@ -64,7 +68,8 @@ static void look_at_object(struct search *s, const struct bind_type *type, const
             look_at_object(s, row->type, value, false);
         else if (row->type)
             look_at_each(s, row, object);
-        else if (row->kind == BIND_KIND_STR && str_ends(key, STR("_file")) && !str_ends(key, STR("_log_file")))
+        else if (row->kind == BIND_KIND_STR && str_ends(key, STR("_file")) &&
+                 !str_ends(key, STR("_log_file")))
             try_file(s, *(const struct str *)value);
         else if (is_header && str_eq(key, STR("files")))
             for (size_t i = 0; i < ((const struct str_list *)value)->n; i++)
@@ -73,7 +78,8 @@ static void look_at_object(struct search *s, const struct bind_type *type, const
     }
 }
 
-void secret_files_check(const struct config *c, void (*say)(void *arg, struct str field, const struct err *err), void *arg)
+void secret_files_check(const struct config *c,
+                        void (*say)(void *arg, struct str field, const struct err *err), void *arg)
 {
     struct search s = { .say = say, .arg = arg };
     for (size_t i = 0; i < c->receivers_count; i++) {

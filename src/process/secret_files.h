@@ -10,6 +10,7 @@
 #include "config/config.h"
 
 /* Calls `say` for each that is in use and cannot be read: `receivers[2].slack_configs[0].api_url_file`, and why. */
-void secret_files_check(const struct config *c, void (*say)(void *arg, struct str field, const struct err *err), void *arg);
+void secret_files_check(const struct config *c,
+                        void (*say)(void *arg, struct str field, const struct err *err), void *arg);
 
 #endif

@@ -35,7 +35,8 @@ static void run(struct query_job *base)
     const struct store_server_options *o = &j->server->o;
     struct err err = { 0 };
     int status;
-    store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j, &status, &err);
+    store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j,
+                &status, &err);
     query_job_ended(base);
     grpc_call_finish(j->call, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
     mem_free(j);
@@ -57,7 +58,10 @@ static void handle(void *arg, struct grpc_call *c)
 {
     struct store_server *s = arg;
     struct job *j = MEM_NEW(struct job);
-    j->base = (struct query_job){ .run = run, .refuse = refuse, .is_wanted = is_wanted, .stop = &j->stop,
+    j->base = (struct query_job){ .run = run,
+                                  .refuse = refuse,
+                                  .is_wanted = is_wanted,
+                                  .stop = &j->stop,
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
@@ -76,7 +80,9 @@ static struct tls_server *tls(void *arg)
             tls_server_release(s->tls);
             s->tls = fresh;
         } else {
-            log_error("the certificate of the gRPC server has changed, and cannot be read; the old one stays in use", LOG_ERR(&err));
+            log_error("the certificate of the gRPC server has changed, and cannot be read; the old "
+                      "one stays in use",
+                      LOG_ERR(&err));
         }
     }
     return tls_server_retain(s->tls);
@@ -87,7 +93,10 @@ int store_tls_version(struct str text)
     static const struct {
         struct str text;
         int version;
-    } versions[] = { { STR_INIT("1.0"), HTTP_TLS_10 }, { STR_INIT("1.1"), HTTP_TLS_11 }, { STR_INIT("1.2"), HTTP_TLS_12 }, { STR_INIT("1.3"), HTTP_TLS_13 } };
+    } versions[] = { { STR_INIT("1.0"), HTTP_TLS_10 },
+                     { STR_INIT("1.1"), HTTP_TLS_11 },
+                     { STR_INIT("1.2"), HTTP_TLS_12 },
+                     { STR_INIT("1.3"), HTTP_TLS_13 } };
     for (size_t i = 0; i < ARRAY_LEN(versions); i++)
         if (str_eq(text, versions[i].text))
             return versions[i].version;
@@ -98,11 +107,18 @@ static bool load_tls(struct store_server *s, struct err *err)
 {
     const struct store_server_options *o = &s->o;
     if (o->cert_file.n == 0 && o->key_file.n == 0)
-        return o->client_ca_file.n == 0 || err_set(err, ERR_INVALID, "when a client CA is used a server key and certificate must also be provided");
+        return o->client_ca_file.n == 0 ||
+               err_set(
+                   err, ERR_INVALID,
+                   "when a client CA is used a server key and certificate must also be provided");
     if (o->cert_file.n == 0 || o->key_file.n == 0)
         return err_set(err, ERR_INVALID, "both server key and certificate must be provided");
-    s->spec = (struct tls_server_spec){ .cert_file = o->cert_file, .key_file = o->key_file, .client_ca_file = o->client_ca_file,
-                                        .client_auth = o->client_ca_file.n ? TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY : TLS_CLIENT_AUTH_NONE,
+    s->spec = (struct tls_server_spec){ .cert_file = o->cert_file,
+                                        .key_file = o->key_file,
+                                        .client_ca_file = o->client_ca_file,
+                                        .client_auth = o->client_ca_file.n
+                                                           ? TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY
+                                                           : TLS_CLIENT_AUTH_NONE,
                                         .min_version = store_tls_version(o->min_tls_version) };
     s->tls = tls_server_load(&s->spec, o->fs, err);
     return s->tls != NULL;
@@ -124,12 +140,16 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     s->o = *o;
     const struct queries_options q = { .concurrency = o->concurrency, .thread_name = "store" };
     bool ok = load_tls(s, err) && queries_start(&q, &s->queries, err);
-    const struct grpc_server_options g = { .address = o->address, .handle = handle, .arg = s, .reflect = store_reflect,
+    const struct grpc_server_options g = { .address = o->address,
+                                           .handle = handle,
+                                           .arg = s,
+                                           .reflect = store_reflect,
                                            .tls = s->tls ? tls : NULL };
     if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {
         struct buf at = { 0 };
         addr_write(&at, grpc_server_address(s->grpc));
-        log_info("listening for StoreAPI gRPC", LOG_CSTR("service", "gRPC/server"), LOG_STR("address", buf_view(&at)));
+        log_info("listening for StoreAPI gRPC", LOG_CSTR("service", "gRPC/server"),
+                 LOG_STR("address", buf_view(&at)));
         buf_deinit(&at);
         return s;
     }

@@ -31,9 +31,10 @@ struct web_access {
     struct http_guard *guard;
     struct tls_server *tls;
     atomic_bool guarded; /* requests need a password or a certificate */
-    bool tls_enabled; /* fixed at start: listeners do not change their kind */
+    bool tls_enabled;    /* fixed at start: listeners do not change their kind */
     bool warned_http2;
-    bool broken;     /* what was read last was bad: read again each time, as files that go back to what they were count */
+    bool
+        broken; /* what was read last was bad: read again each time, as files that go back to what they were count */
     struct err said; /* the error that the log has */
 };
 
@@ -45,14 +46,17 @@ static struct http_guard *make_guard(struct arena *arena, const struct web_confi
     struct http_header *headers = arena_alloc_array(arena, c->http.headers.n, sizeof *headers);
     for (size_t i = 0; i < c->http.headers.n; i++)
         headers[i] = (struct http_header){ c->http.headers.v[i].key, c->http.headers.v[i].value };
-    return http_guard_new(&(struct http_guard_spec){ .users = users, .users_count = c->users.n, .headers = headers,
+    return http_guard_new(&(struct http_guard_spec){ .users = users,
+                                                     .users_count = c->users.n,
+                                                     .headers = headers,
                                                      .headers_count = c->http.headers.n,
                                                      .rate_interval_ns = c->rate_limit.interval_ns,
                                                      .rate_burst = (uint64_t)c->rate_limit.burst });
 }
 
 /* On success *guard and *tls are new. */
-static bool load(struct web_access *a, struct str text, struct http_guard **guard, struct tls_server **tls, struct err *err)
+static bool load(struct web_access *a, struct str text, struct http_guard **guard,
+                 struct tls_server **tls, struct err *err)
 {
     struct arena arena;
     struct web_config c = { 0 };
@@ -63,9 +67,12 @@ static bool load(struct web_access *a, struct str text, struct http_guard **guar
     *guard = NULL;
     *tls = NULL;
     bool ok = web_config_parse(&arena, text, fs_dir_of(path), &notices, &c, err);
-    bool certificates = c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY || c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    bool certificates = c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
+                        c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     if (ok && certificates && a->guard && !a->tls_enabled)
-        ok = err_set(err, ERR_INVALID, "client certificates are required, but the port was opened without TLS: that takes a restart");
+        ok = err_set(err, ERR_INVALID,
+                     "client certificates are required, but the port was opened without TLS: that "
+                     "takes a restart");
     if (ok && c.tls_enabled)
         ok = (*tls = web_tls_load(a->fs, &c.tls, err)) != NULL;
     if (ok) {
@@ -134,7 +141,8 @@ static void refresh(struct web_access *a)
     }
     if (a->broken && str_eq(err_text(&err), err_text(&a->said)))
         return;
-    log_error("The web configuration cannot be read; every request is refused until it can", LOG_ERR(&err));
+    log_error("The web configuration cannot be read; every request is refused until it can",
+              LOG_ERR(&err));
     a->broken = true;
     atomic_store(&a->guarded, true);
     a->said = err;
@@ -171,7 +179,8 @@ struct web_access *web_access_open(struct fs *fs, struct str path, struct err *e
     if (path.n == 0)
         return a;
     struct buf text = { 0 };
-    bool same, ok = read_text(a, &text, &same, err) && load(a, buf_view(&text), &a->guard, &a->tls, err);
+    bool same,
+        ok = read_text(a, &text, &same, err) && load(a, buf_view(&text), &a->guard, &a->tls, err);
     buf_deinit(&text);
     if (ok) {
         a->tls_enabled = a->tls != NULL;
@@ -206,7 +215,9 @@ struct http_guard_hooks web_access_hooks(struct web_access *a)
 {
     if (a->path.n == 0)
         return (struct http_guard_hooks){ 0 };
-    return (struct http_guard_hooks){ .arg = a, .guard = hook_guard, .tls = a->tls_enabled ? hook_tls : NULL };
+    return (struct http_guard_hooks){ .arg = a,
+                                      .guard = hook_guard,
+                                      .tls = a->tls_enabled ? hook_tls : NULL };
 }
 
 static void finish(struct api_call *c)
@@ -217,7 +228,11 @@ static void finish(struct api_call *c)
 void web_access_serve(void *web, struct http_exchange *x)
 {
     struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
-    c->call = (struct api_call){ .req = &x->request, .res = &x->response, .carrier = x, .finish = finish, .now = clock_wall(),
+    c->call = (struct api_call){ .req = &x->request,
+                                 .res = &x->response,
+                                 .carrier = x,
+                                 .finish = finish,
+                                 .now = clock_wall(),
                                  .agreed = clock_agreed() };
     web_handle(web, c);
 }

@@ -21,6 +21,8 @@ bool web_access_tls(const struct web_access *a);
 bool web_access_guarded(const struct web_access *a);
 struct http_guard_hooks web_access_hooks(struct web_access *a);
 
-void web_access_serve(void *web, struct http_exchange *x); /* who is let in goes on to the door, a struct web. Any thread */
+void web_access_serve(
+    void *web,
+    struct http_exchange *x); /* who is let in goes on to the door, a struct web. Any thread */
 
 #endif

@@ -82,10 +82,12 @@ static bool read_spread(struct view_series v, struct columns *out, struct err *e
     v.maxt = INT64_MAX - RESOLUTION_5M;
     const bool ok = view_series_read(&v, v.mint, v.maxt, &hours, err);
     for (size_t i = 0; ok && i < hours.n; i++)
-        for (int64_t t = spread_from(hours.t, i, v.mint); t <= hours.t[i] && t <= maxt; t += RESOLUTION_5M)
+        for (int64_t t = spread_from(hours.t, i, v.mint); t <= hours.t[i] && t <= maxt;
+             t += RESOLUTION_5M)
             columns_push(out, t, hours.v[i]);
     for (size_t i = 0; ok && i < hours.hn; i++) {
-        for (int64_t t = spread_from(hours.ht, i, v.mint); t <= hours.ht[i] && t <= maxt; t += RESOLUTION_5M) {
+        for (int64_t t = spread_from(hours.ht, i, v.mint); t <= hours.ht[i] && t <= maxt;
+             t += RESOLUTION_5M) {
             struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
             float_histogram_copy(columns_arena(out), hours.h[i], h);
             columns_push_histogram(out, t, h);
@@ -95,7 +97,8 @@ static bool read_spread(struct view_series v, struct columns *out, struct err *e
     return ok;
 }
 
-static bool read_old(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool read_old(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                     struct err *err)
 {
     const struct old_series *s = container_of(base, struct old_series, base);
     const struct querier *q = s->set->q;
@@ -104,16 +107,21 @@ static bool read_old(struct series *base, int64_t mint, int64_t maxt, struct col
     maxt = maxt < q->maxt ? maxt : q->maxt;
     arena_init(&g.arena, ARENA_NO_LIMIT);
     bool ok = series_chunks(s->inner, mint, maxt, gather, &g, err);
-    const struct view_series v = { .v = g.v, .n = g.n, .wish = s->set->wish, .mint = mint, .maxt = maxt };
-    ok = ok && (g.n == 0 || (s->set->spreads ? read_spread(v, out, err) : view_series_read(&v, mint, maxt, out, err)));
+    const struct view_series v = {
+        .v = g.v, .n = g.n, .wish = s->set->wish, .mint = mint, .maxt = maxt
+    };
+    ok = ok && (g.n == 0 || (s->set->spreads ? read_spread(v, out, err)
+                                             : view_series_read(&v, mint, maxt, out, err)));
     mem_free(g.v);
     arena_deinit(&g.arena);
     return ok;
 }
 
-static bool chunks_of_old(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool chunks_of_old(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
 {
-    return series_chunks(container_of(base, struct old_series, base)->inner, mint, maxt, visit, arg, err);
+    return series_chunks(container_of(base, struct old_series, base)->inner, mint, maxt, visit, arg,
+                         err);
 }
 static const struct series_ops series_ops = { .read = read_old, .chunks = chunks_of_old };
 
@@ -149,16 +157,23 @@ static bool is_own(struct labels block, struct labels external)
     return true;
 }
 
-static bool open_blocks(struct old_querier *q, enum store_question kind, int64_t resolution_ms, struct store_part **v, size_t *n, struct err *err)
+static bool open_blocks(struct old_querier *q, enum store_question kind, int64_t resolution_ms,
+                        struct store_part **v, size_t *n, struct err *err)
 {
-    struct store_request r = { .kind = kind, .mint = q->base.mint, .maxt = q->base.maxt, .resolution_ms = resolution_ms, .abort = true };
+    struct store_request r = { .kind = kind,
+                               .mint = q->base.mint,
+                               .maxt = q->base.maxt,
+                               .resolution_ms = resolution_ms,
+                               .abort = true };
     struct strs warnings = { 0 };
     size_t all = 0;
     *n = 0;
     /* Blocks of others are not even opened: the bucket may have those of hundreds. */
     r.matchers.v = arena_alloc_array(q->base.arena, q->external.n, sizeof *r.matchers.v);
     for (size_t i = 0; i < q->external.n; i++)
-        r.matchers.v[r.matchers.n++] = (struct matcher){ .op = MATCH_EQ, .name = q->external.v[i].name, .value = q->external.v[i].value };
+        r.matchers.v[r.matchers.n++] = (struct matcher){ .op = MATCH_EQ,
+                                                         .name = q->external.v[i].name,
+                                                         .value = q->external.v[i].value };
     bool ok = q->from->bucket.open(q->from->bucket.arg, q->base.arena, &r, v, &all, &warnings, err);
     for (size_t i = 0; i < all; i++) {
         if (!ok || !is_own((*v)[i].external, q->external)) {
@@ -176,8 +191,12 @@ static bool open_blocks(struct old_querier *q, enum store_question kind, int64_t
 /* Nobody has asked for aggregates here: they are read only where they give about what the samples would. */
 static int64_t coarsest_for(const struct select_hints *h)
 {
-    static const char *const content[] = { "rate", "increase", "delta", "deriv", "predict_linear", "avg_over_time", "min_over_time", "max_over_time",
-                                           "sum_over_time", "last_over_time", "present_over_time", "absent_over_time" };
+    static const char *const content[] = {
+        "rate",           "increase",          "delta",
+        "deriv",          "predict_linear",    "avg_over_time",
+        "min_over_time",  "max_over_time",     "sum_over_time",
+        "last_over_time", "present_over_time", "absent_over_time"
+    };
     const int64_t by_step = h->step_ms / 5, by_range = h->range_ms / 2;
     if (str_eq(h->function, STR("series")))
         return RESOLUTION_1H;
@@ -189,8 +208,8 @@ static int64_t coarsest_for(const struct select_hints *h)
     return RESOLUTION_RAW;
 }
 
-static bool select_old(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **set,
-                       struct err *err)
+static bool select_old(struct querier *base, const struct matchers *ms,
+                       const struct select_hints *hints, struct series_set **set, struct err *err)
 {
     struct old_querier *q = querier_of(base);
     const struct select_hints none = { .function = STR_EMPTY }, *h = hints ? hints : &none;
@@ -202,8 +221,11 @@ static bool select_old(struct querier *base, const struct matchers *ms, const st
     struct series_set **sets = arena_alloc_array(base->arena, n, sizeof(struct series_set *));
     for (size_t i = 0; i < n; i++) {
         struct old_set *one = ARENA_NEW(base->arena, struct old_set);
-        *one = (struct old_set){ .base = { .ops = &set_ops }, .q = base, .wish = wish == WISH_COUNTER ? WISH_MAX : wish,
-                                 .spreads = h->range_ms == 0 && v[i].resolution_ms == RESOLUTION_1H };
+        *one =
+            (struct old_set){ .base = { .ops = &set_ops },
+                              .q = base,
+                              .wish = wish == WISH_COUNTER ? WISH_MAX : wish,
+                              .spreads = h->range_ms == 0 && v[i].resolution_ms == RESOLUTION_1H };
         if (!querier_select(v[i].querier, ms, hints, &one->inner, err))
             return false;
         sets[i] = &one->base;
@@ -213,7 +235,8 @@ static bool select_old(struct querier *base, const struct matchers *ms, const st
 }
 
 /* Names and values of all blocks, sorted into one list by the merging querier, which closes nothing: its sources are closed with ours. */
-static bool merge_texts(struct old_querier *q, struct str *name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool merge_texts(struct old_querier *q, struct str *name, const struct matchers *ms,
+                        size_t limit, struct strs *out, struct err *err)
 {
     struct store_part *v;
     size_t n;
@@ -224,15 +247,18 @@ static bool merge_texts(struct old_querier *q, struct str *name, const struct ma
     for (size_t i = 0; i < n; i++)
         sources[i] = (struct merge_source){ .querier = v[i].querier };
     struct querier *all = merge_querier(q->base.arena, sources, n, q->base.mint, q->base.maxt);
-    return name ? querier_label_values(all, *name, ms, limit, out, err) : querier_label_names(all, ms, limit, out, err);
+    return name ? querier_label_values(all, *name, ms, limit, out, err)
+                : querier_label_names(all, ms, limit, out, err);
 }
 
-static bool old_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool old_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                       struct strs *out, struct err *err)
 {
     return merge_texts(querier_of(q), &name, ms, limit, out, err);
 }
 
-static bool old_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool old_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
+                      struct err *err)
 {
     return merge_texts(querier_of(q), NULL, ms, limit, out, err);
 }
@@ -242,7 +268,9 @@ static void close_old(struct querier *base)
     for (struct opened *o = querier_of(base)->opened; o; o = o->next)
         querier_close(o->querier);
 }
-static const struct querier_ops querier_ops = { .select = select_old, .label_values = old_values, .label_names = old_names, .close = close_old };
+static const struct querier_ops querier_ops = {
+    .select = select_old, .label_values = old_values, .label_names = old_names, .close = close_old
+};
 
 /* ---- the storage ---- */
 
@@ -251,7 +279,8 @@ static struct bucket_reading *reading_of(struct storage *st)
     return container_of(st, struct bucket_reading, base);
 }
 
-static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                         struct querier **out, struct err *err)
 {
     struct bucket_reading *b = reading_of(st);
     size_t holes_count, n = 0;
@@ -261,19 +290,25 @@ static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int6
     struct merge_source *sources = arena_alloc_array(a, holes_count + 1, sizeof *sources);
     sources[n++] = (struct merge_source){ .querier = *out };
     for (size_t i = 0; i < holes_count; i++) {
-        const int64_t from = holes[i].mint > mint ? holes[i].mint : mint, upto = holes[i].maxt < maxt ? holes[i].maxt : maxt;
+        const int64_t from = holes[i].mint > mint ? holes[i].mint : mint,
+                      upto = holes[i].maxt < maxt ? holes[i].maxt : maxt;
         struct labels external;
         if (from > upto || !reload_external_labels(b->reload, a, &external))
             continue;
         struct old_querier *q = ARENA_NEW(a, struct old_querier);
-        *q = (struct old_querier){ .base = { .ops = &querier_ops, .arena = a, .mint = from, .maxt = upto }, .from = b, .external = external };
+        *q = (struct old_querier){
+            .base = { .ops = &querier_ops, .arena = a, .mint = from, .maxt = upto },
+            .from = b,
+            .external = external
+        };
         sources[n++] = (struct merge_source){ .querier = &q->base, .optional = true };
     }
     *out = merge_querier(a, sources, n, mint, maxt);
     return true;
 }
 
-static bool open_appender(struct storage *st, const struct append_options *o, struct appender **out, struct err *err)
+static bool open_appender(struct storage *st, const struct append_options *o, struct appender **out,
+                          struct err *err)
 {
     return storage_appender(reading_of(st)->local, o, out, err);
 }
@@ -282,11 +317,18 @@ static bool start_time(struct storage *st, int64_t *t)
 {
     return storage_start_time(reading_of(st)->local, t);
 }
-static const struct storage_ops storage_ops = { .querier = open_querier, .appender = open_appender, .start_time = start_time };
+static const struct storage_ops storage_ops = { .querier = open_querier,
+                                                .appender = open_appender,
+                                                .start_time = start_time };
 
-struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db, const struct store_source *bucket, struct reload *reload)
+struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db,
+                                       const struct store_source *bucket, struct reload *reload)
 {
     struct bucket_reading *b = ARENA_NEW(a, struct bucket_reading);
-    *b = (struct bucket_reading){ .base = { &storage_ops }, .db = db, .local = tsdb_storage(db), .bucket = *bucket, .reload = reload };
+    *b = (struct bucket_reading){ .base = { &storage_ops },
+                                  .db = db,
+                                  .local = tsdb_storage(db),
+                                  .bucket = *bucket,
+                                  .reload = reload };
     return &b->base;
 }

@@ -14,6 +14,7 @@
 #include "tsdb/tsdb.h"
 
 /* `reload` has the external labels, which say whose blocks are read. Writes go to the one here. It lives in the arena. */
-struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db, const struct store_source *bucket, struct reload *reload);
+struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db,
+                                       const struct store_source *bucket, struct reload *reload);
 
 #endif

@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 #include "discovery/discovery_config.h"
-#include "json/writer.h"
 #include "promql/promql.h"
 #include "template/template.h"
+#include "json/writer.h"
 
 #include <stdlib.h>
 
@@ -55,9 +55,11 @@ static void add_server(struct list *l, const struct options *o, const struct fea
         { "api", STR("time_range_labels"), true },
         { "api", STR("time_range_series"), true },
         { "otlp_receiver", STR("delta_conversion"), false },
-        { "otlp_receiver", STR("native_delta_ingestion"), feature_on(f, FEATURE_OTLP_NATIVE_DELTA) },
+        { "otlp_receiver", STR("native_delta_ingestion"),
+          feature_on(f, FEATURE_OTLP_NATIVE_DELTA) },
         { "prometheus", STR("agent_mode"), o->agent },
-        { "prometheus", STR("auto_reload_config"), o->config_auto_reload || feature_on(f, FEATURE_AUTO_RELOAD) },
+        { "prometheus", STR("auto_reload_config"),
+          o->config_auto_reload || feature_on(f, FEATURE_AUTO_RELOAD) },
         { "prometheus", STR("server_mode"), !o->agent },
         { "rules", STR("concurrent_rule_eval"), feature_on(f, FEATURE_CONCURRENT_RULE_EVAL) },
         { "rules", STR("keep_firing_for"), true },
@@ -87,7 +89,8 @@ static int by_place(const void *x, const void *y)
     return order ? order : str_cmp(a->name, b->name);
 }
 
-struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f, unsigned promql)
+struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
+                             unsigned promql)
 {
     struct list *l = MEM_NEW(struct list);
     struct buf out = { 0 };

@@ -8,6 +8,7 @@
 #include "process/options.h"
 
 /* {"api":{"admin":false,..},..}, sorted, in the arena. `promql`: enum promql_features. */
-struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f, unsigned promql);
+struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
+                             unsigned promql);
 
 #endif

@@ -54,7 +54,8 @@ static void tell(struct ha_tracking *h, struct str news)
         h->process->alerts.tell(h->process->alerts.arg, STR(HA_TRACKING_MESH_KEY), news);
 }
 
-static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *why)
+static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now,
+                struct write_verdict *why)
 {
     struct ha_tracking *h = arg;
     struct buf news = { 0 };
@@ -63,13 +64,16 @@ static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, 
     enum ha_verdict verdict = ha_tracker_ask(h->tracker, cluster, replica, now, &elected, &news);
     h->changed = h->changed || news.n;
     if (verdict == HA_REFUSE)
-        err_set(&why->text, ERR_CONFLICT, "replicas did not match, rejecting sample: replica=%.*s, elected=%.*s", STR_ARG(replica),
-                STR_ARG(elected));
+        err_set(&why->text, ERR_CONFLICT,
+                "replicas did not match, rejecting sample: replica=%.*s, elected=%.*s",
+                STR_ARG(replica), STR_ARG(elected));
     lock_give(&h->lock);
     if (verdict == HA_TOO_MANY)
-        err_set(&why->text, ERR_LIMIT, "too many HA clusters (limit: %lld)", (long long)h->process->options->ha_clusters_max);
+        err_set(&why->text, ERR_LIMIT, "too many HA clusters (limit: %lld)",
+                (long long)h->process->options->ha_clusters_max);
     if (verdict == HA_TOO_LONG)
-        err_set(&why->text, ERR_LIMIT, "name of HA cluster or replica is longer than %d bytes", HA_NAME_BYTES_MAX);
+        err_set(&why->text, ERR_LIMIT, "name of HA cluster or replica is longer than %d bytes",
+                HA_NAME_BYTES_MAX);
     if (verdict == HA_WAIT)
         err_set(&why->text, ERR_UNAVAILABLE, "waiting for the elected replica to come back");
     why->status = verdict == HA_REFUSE ? 202 : verdict == HA_WAIT ? 503 : 400;
@@ -87,9 +91,11 @@ void ha_tracking_join(struct ha_tracking *h, struct receiver_options *r)
     const struct options *o = h->process->options;
     r->elect = ask;
     r->elect_arg = h;
-    r->refused_keep_ms = o->ha_fill_gap ? o->ha_failover_timeout_ms + 2 * o->ha_update_timeout_ms : 0;
+    r->refused_keep_ms =
+        o->ha_fill_gap ? o->ha_failover_timeout_ms + 2 * o->ha_update_timeout_ms : 0;
     r->cluster_label = o->ha_cluster_label;
-    r->replica_labels = o->ha_replica_labels.n ? o->ha_replica_labels : (struct str_list){ usual, ARRAY_LEN(usual) };
+    r->replica_labels = o->ha_replica_labels.n ? o->ha_replica_labels
+                                               : (struct str_list){ usual, ARRAY_LEN(usual) };
 }
 
 void ha_tracking_heard(struct ha_tracking *h, struct str bytes)
@@ -124,7 +130,8 @@ static void load(struct ha_tracking *h)
 {
     struct buf text = { 0 };
     struct err err = { 0 };
-    if ((!fs_read_file(h->process->fs, buf_view(&h->path), FILE_BYTES_MAX, &text, &err) && err.code != ERR_NOT_FOUND) ||
+    if ((!fs_read_file(h->process->fs, buf_view(&h->path), FILE_BYTES_MAX, &text, &err) &&
+         err.code != ERR_NOT_FOUND) ||
         !ha_tracker_merge(h->tracker, buf_view(&text), clock_wall_ms(), &err))
         log_warn("The HA tracker's file is damaged: replicas are elected anew", LOG_ERR(&err));
     buf_deinit(&text);
@@ -157,7 +164,8 @@ static void started(void *arg, const struct err *err)
 {
     (void)arg;
     if (err && err->code != ERR_NONE)
-        log_error("unable to join gossip mesh", LOG_STR("component", STR("ha-tracker")), LOG_ERR(err));
+        log_error("unable to join gossip mesh", LOG_STR("component", STR("ha-tracker")),
+                  LOG_ERR(err));
 }
 
 static void left(void *arg)
@@ -169,13 +177,19 @@ static bool open_mesh(struct ha_tracking *h, struct err *err)
 {
     struct gossip_io_options io = gossip_io_options_default();
     io.loop = h->loop;
-    io.events = (struct gossip_io_events){ .deliver = deliver, .need_state = need_state, .view = view, .started = started, .left = left,
+    io.events = (struct gossip_io_events){ .deliver = deliver,
+                                           .need_state = need_state,
+                                           .view = view,
+                                           .started = started,
+                                           .left = left,
                                            .arg = h };
-    if (!mesh_options_fill(h->process->options, h->process->fs, &io, err) || !mesh_open(&h->mesh, h->process, &io, err))
+    if (!mesh_options_fill(h->process->options, h->process->fs, &io, err) ||
+        !mesh_open(&h->mesh, h->process, &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
     h->closed = io.closed;
     if (!shares(h))
-        log_warn("The cluster has no secret: elections are neither told nor heard", LOG_STR("component", STR("ha-tracker")),
+        log_warn("The cluster has no secret: elections are neither told nor heard",
+                 LOG_STR("component", STR("ha-tracker")),
                  LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
     gossip_io_start(h->mesh.io);
     return true;
@@ -187,9 +201,14 @@ bool ha_tracking_start(const struct process *p, struct ha_tracking **out, struct
 {
     struct ha_tracking *h = MEM_NEW(struct ha_tracking);
     const struct options *f = p->options;
-    const int64_t jitter = f->ha_update_jitter_ms > 0 ? (int64_t)(p->seed % (uint64_t)(f->ha_update_jitter_ms + 1)) : 0;
-    const struct ha_tracker_config config = { .update_ms = f->ha_update_timeout_ms + jitter, .failover_ms = f->ha_failover_timeout_ms,
-                                              .clusters_max = f->ha_clusters_max > 0 ? (size_t)f->ha_clusters_max : SIZE_MAX };
+    const int64_t jitter = f->ha_update_jitter_ms > 0
+                               ? (int64_t)(p->seed % (uint64_t)(f->ha_update_jitter_ms + 1))
+                               : 0;
+    const struct ha_tracker_config config = { .update_ms = f->ha_update_timeout_ms + jitter,
+                                              .failover_ms = f->ha_failover_timeout_ms,
+                                              .clusters_max = f->ha_clusters_max > 0
+                                                                  ? (size_t)f->ha_clusters_max
+                                                                  : SIZE_MAX };
     *out = h;
     h->process = p;
     buf_printf(&h->path, "%.*s/ha_tracker", STR_ARG(f->tsdb_path));

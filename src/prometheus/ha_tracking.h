@@ -11,10 +11,12 @@
 #define HA_TRACKING_MESH_KEY "tocsin.ha"
 
 struct ha_tracking;
-MUST_CHECK bool ha_tracking_start(const struct process *p, struct ha_tracking **out, struct err *err);
+MUST_CHECK bool ha_tracking_start(const struct process *p, struct ha_tracking **out,
+                                  struct err *err);
 void ha_tracking_stop(struct ha_tracking *h); /* NULL is fine */
 
 void ha_tracking_heard(struct ha_tracking *h, struct str bytes); /* from a peer */
-void ha_tracking_join(struct ha_tracking *h, struct receiver_options *r); /* a receiver with these options asks it */
+void ha_tracking_join(struct ha_tracking *h,
+                      struct receiver_options *r); /* a receiver with these options asks it */
 
 #endif

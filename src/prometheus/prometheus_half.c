@@ -31,8 +31,9 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define MAINTENANCE_MS       60000
-#define AGENT_KEEP_MS       (30 * 60 * 1000) /* what an agent has in memory is from the last one and a half of these */
+#define MAINTENANCE_MS 60000
+#define AGENT_KEEP_MS                                                                              \
+    (30 * 60 * 1000) /* what an agent has in memory is from the last one and a half of these */
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define EXEMPLARS_DEFAULT    100000
 
@@ -66,15 +67,23 @@ struct prometheus_half {
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
-           "Always 1. The labels give the Prometheus release that tocsin is compatible with and tocsin's own revision.",
-           "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
-    METRIC(GAUGE, struct prometheus_half_stats, reload_ok, "prometheus_config_last_reload_successful",
-           "1 if the latest attempt to load the configuration succeeded, 0 if the previous configuration is still in use."),
-    METRIC(GAUGE, struct prometheus_half_stats, reload_time, "prometheus_config_last_reload_success_timestamp_seconds",
+    METRIC(
+        GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
+        "Always 1. The labels give the Prometheus release that tocsin is compatible with and "
+        "tocsin's own revision.",
+        "branch=HEAD,goarch=" VERSION_ARCH
+        ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
+    METRIC(GAUGE, struct prometheus_half_stats, reload_ok,
+           "prometheus_config_last_reload_successful",
+           "1 if the latest attempt to load the configuration succeeded, 0 if the previous "
+           "configuration is still in use."),
+    METRIC(GAUGE, struct prometheus_half_stats, reload_time,
+           "prometheus_config_last_reload_success_timestamp_seconds",
            "Unix time at which the active configuration was loaded."),
-    METRIC(GAUGE, struct prometheus_half_stats, retention_percentage, "prometheus_tsdb_retention_limit_percentage",
-           "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
+    METRIC(
+        GAUGE, struct prometheus_half_stats, retention_percentage,
+        "prometheus_tsdb_retention_limit_percentage",
+        "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
 };
 
 /* ---- settings: the file's section wins over the flags ---- */
@@ -105,7 +114,8 @@ static struct settings settings_of(const struct prometheus_half *p, const struct
     const struct tsdb_retention_config *retention = st->tsdb ? st->tsdb->retention : NULL;
     struct settings s = { .out_of_order_ms = st->tsdb ? st->tsdb->out_of_order_time_window_ms : 0 };
     s.size_bytes = o->tsdb_retention_bytes > 0 ? o->tsdb_retention_bytes : 0;
-    s.retention_ms = o->tsdb_retention_ms || o->tsdb_retention_bytes ? o->tsdb_retention_ms : RETENTION_DEFAULT_MS;
+    s.retention_ms = o->tsdb_retention_ms || o->tsdb_retention_bytes ? o->tsdb_retention_ms
+                                                                     : RETENTION_DEFAULT_MS;
     if (retention) { /* without any bound: for ever */
         s.retention_ms = retention->time_ms.set ? retention->time_ms.v : 0;
         s.size_bytes = retention->size_bytes.set ? retention->size_bytes.v : 0;
@@ -116,7 +126,9 @@ static struct settings settings_of(const struct prometheus_half *p, const struct
     if (disk)
         s.retention_bytes = (uint64_t)((double)disk * s.percentage / 100);
     int64_t exemplars = st->exemplars ? st->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
-    s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0 ? (size_t)exemplars : 0;
+    s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0
+                          ? (size_t)exemplars
+                          : 0;
     return s;
 }
 
@@ -142,16 +154,29 @@ static bool open_store(struct prometheus_half *p, struct err *err)
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const struct tsdb_options t = {
-        .fs = p->process->fs, .dir = o->tsdb_path, .block_ms = o->agent ? AGENT_KEEP_MS : o->tsdb_min_block_duration_ms,
-        .block_max_ms = o->tsdb_max_block_duration_ms, .retention_ms = s.retention_ms, .retention_bytes = s.retention_bytes,
-        .out_of_order_ms = s.out_of_order_ms, .exemplars_max = s.exemplars_max,
-        .snapshot_on_shutdown = feature_on(&p->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
-        .log_only = o->agent, .no_overlap_compaction = !o->tsdb_allow_overlapping_compaction, .no_lock = o->tsdb_no_lockfile,
-        .compression = !o->tsdb_wal_compression ? TSDB_PLAIN
-                       : str_eq(o->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY,
+        .fs = p->process->fs,
+        .dir = o->tsdb_path,
+        .block_ms = o->agent ? AGENT_KEEP_MS : o->tsdb_min_block_duration_ms,
+        .block_max_ms = o->tsdb_max_block_duration_ms,
+        .retention_ms = s.retention_ms,
+        .retention_bytes = s.retention_bytes,
+        .out_of_order_ms = s.out_of_order_ms,
+        .exemplars_max = s.exemplars_max,
+        .snapshot_on_shutdown =
+            feature_on(&p->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
+        .log_only = o->agent,
+        .no_overlap_compaction = !o->tsdb_allow_overlapping_compaction,
+        .no_lock = o->tsdb_no_lockfile,
+        .compression = !o->tsdb_wal_compression                            ? TSDB_PLAIN
+                       : str_eq(o->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD
+                                                                           : TSDB_SNAPPY,
         .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
-        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0, .seed = p->process->seed, .replay = p->o.replay, .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
-        .is_held = shipping_holds, .held_arg = p->shipping,
+        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
+        .seed = p->process->seed,
+        .replay = p->o.replay,
+        .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
+        .is_held = shipping_holds,
+        .held_arg = p->shipping,
     };
     show_retention(p, &s);
     return tsdb_open(&t, clock_wall_ms(), &p->db, err);
@@ -207,7 +232,8 @@ static void run(void *arg)
 {
     struct prometheus_half *p = arg;
     const int64_t every_ms = p->process->options->tsdb_block_reload_ms;
-    loop_timer_every(p->loop, &p->timer, every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
+    loop_timer_every(p->loop, &p->timer,
+                     every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
     maintain(p);
     loop_run(p->loop);
 }
@@ -250,9 +276,14 @@ static bool ask_replicas(struct prometheus_half *p, struct err *err)
     arena_init(&a, ARENA_NO_LIMIT);
     storage_status(tsdb_storage(p->db), 0, &a, &head);
     arena_deinit(&a);
-    const struct replica_reading_options o = { .process = p->process, .inner = p->api.storage, .last = head.maxt, .now = clock_wall_ms(),
-                                               .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
-                                               .retention_ms = atomic_load(&p->api.retention_ms) };
+    const struct replica_reading_options o = {
+        .process = p->process,
+        .inner = p->api.storage,
+        .last = head.maxt,
+        .now = clock_wall_ms(),
+        .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
+        .retention_ms = atomic_load(&p->api.retention_ms)
+    };
     if (!replica_reading_start(&o, &p->replicas, err))
         return false;
     if (p->replicas)
@@ -266,11 +297,16 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
     p->api.local = tsdb_storage(p->db);
     struct store_source bucket;
     const bool has_bucket = shipping_source(p->shipping, &bucket);
-    p->reader = remote_reading_start(p->process, has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload) : p->api.local,
-                                     &p->stopping);
+    p->reader = remote_reading_start(
+        p->process,
+        has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload)
+                   : p->api.local,
+        &p->stopping);
     p->api.storage = remote_reader_storage(p->reader);
-    p->api.read_samples_max = o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
-    p->api.read_frame_bytes = o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
+    p->api.read_samples_max =
+        o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
+    p->api.read_frame_bytes =
+        o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
     p->api.features = prometheus_promql_features(&p->process->features);
     p->api.features_json = feature_list_json(&p->arena, o, &p->process->features, p->api.features);
     p->api.lookback_ms = o->query_lookback_delta_ms;
@@ -279,15 +315,23 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
     p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    const struct queries_options q = { .concurrency = o->query_max_concurrency > 0 ? (size_t)o->query_max_concurrency : 1,
-                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2, .registry = p->process->registry };
-    p->queries.log = query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
+    const struct queries_options q = { .concurrency = o->query_max_concurrency > 0
+                                                          ? (size_t)o->query_max_concurrency
+                                                          : 1,
+                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2,
+                                       .registry = p->process->registry };
+    p->queries.log =
+        query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
-    const struct queries_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2, .thread_name = "remote-write" };
+    const struct queries_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2,
+                                       .thread_name = "remote-write" };
     const struct queries_options r = { .thread_name = "remote-read",
-                                       .concurrency = o->remote_read_concurrent_limit > 0 ? (size_t)o->remote_read_concurrent_limit : QUERIES_RUNNING_MAX };
-    return ask_replicas(p, err) && queries_start(&q, &p->queries.pools[API_V1_QUERIES], err) && queries_start(&w, &p->queries.pools[API_V1_WRITES], err) &&
+                                       .concurrency = o->remote_read_concurrent_limit > 0
+                                                          ? (size_t)o->remote_read_concurrent_limit
+                                                          : QUERIES_RUNNING_MAX };
+    return ask_replicas(p, err) && queries_start(&q, &p->queries.pools[API_V1_QUERIES], err) &&
+           queries_start(&w, &p->queries.pools[API_V1_WRITES], err) &&
            queries_start(&r, &p->queries.pools[API_V1_READS], err);
 }
 
@@ -311,15 +355,21 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
     if (!p->delivery || !open_api_rules(p, err))
         return false;
     const struct rules_thread_options rules = {
-        .process = p->process, .features = p->api.features, .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
-        .storage = remote_reader_storage(p->reader), .queries = &p->queries, .sink = alert_delivery_sink(p->delivery), .api = p->api_rules,
+        .process = p->process,
+        .features = p->api.features,
+        .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
+        .storage = remote_reader_storage(p->reader),
+        .queries = &p->queries,
+        .sink = alert_delivery_sink(p->delivery),
+        .api = p->api_rules,
     };
     p->rules = rules_thread_start(&rules, err);
     p->api.rules = rules_thread_list;
     p->api.rules_arg = p->rules;
     p->api.alertmanagers = alert_delivery_places;
     p->api.alertmanagers_arg = p->delivery;
-    return p->rules && (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
+    return p->rules &&
+           (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
 }
 
 /* ---- scraping ---- */
@@ -354,10 +404,15 @@ static bool is_on_disk(void *db, struct err *err)
 
 static bool start_receiving(struct prometheus_half *p, struct err *err)
 {
-    struct receiver_options r = { .storage = p->api.local, .registry = p->process->registry, .seed = p->process->seed,
-                                  .is_on_disk = is_on_disk, .disk_arg = p->db,
-                                  .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
-                                  .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS) };
+    struct receiver_options r = {
+        .storage = p->api.local,
+        .registry = p->process->registry,
+        .seed = p->process->seed,
+        .is_on_disk = is_on_disk,
+        .disk_arg = p->db,
+        .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS)
+    };
     if (p->process->options->ha_enable) {
         if (!ha_tracking_start(p->process, &p->pairs, err))
             return false;
@@ -367,7 +422,8 @@ static bool start_receiving(struct prometheus_half *p, struct err *err)
     return true;
 }
 
-static const struct str mesh_keys[] = { STR_INIT(HA_TRACKING_MESH_KEY), STR_INIT(API_RULES_MESH_KEY) };
+static const struct str mesh_keys[] = { STR_INIT(HA_TRACKING_MESH_KEY),
+                                        STR_INIT(API_RULES_MESH_KEY) };
 const struct str_list prometheus_half_mesh_keys = { mesh_keys, ARRAY_LEN(mesh_keys) };
 
 void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str bytes)
@@ -380,7 +436,9 @@ void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str
 
 static bool start_store_api(struct prometheus_half *p, struct err *err)
 {
-    p->store_api = (struct store_api){ .process = p->process, .api = &p->api, .protection = p->queries.protection };
+    p->store_api = (struct store_api){ .process = p->process,
+                                       .api = &p->api,
+                                       .protection = p->queries.protection };
     return store_api_start(&p->store_api, err);
 }
 
@@ -395,7 +453,8 @@ struct api_v1 *prometheus_half_api(struct prometheus_half *p)
 static void describe_flags(struct prometheus_half *p)
 {
     static const struct str address = STR_INIT("0.0.0.0:9090"),
-                            messages[] = { STR_INIT("prometheus.WriteRequest"), STR_INIT("io.prometheus.write.v2.Request") };
+                            messages[] = { STR_INIT("prometheus.WriteRequest"),
+                                           STR_INIT("io.prometheus.write.v2.Request") };
     const struct settings s = settings_of(p, p->o.config);
     struct options o = *p->process->options;
     o.tsdb_retention_ms = s.retention_ms;
@@ -432,7 +491,8 @@ static void describe_server(struct prometheus_half *p)
 /* *out stays NULL if all are allowed. */
 static bool allow_origins(const struct options *o, struct regex **out, struct err *err)
 {
-    return str_eq(o->web_cors_origin, STR(".*")) || (*out = regex_compile(o->web_cors_origin, REGEX_ANCHORED, err)) != NULL ||
+    return str_eq(o->web_cors_origin, STR(".*")) ||
+           (*out = regex_compile(o->web_cors_origin, REGEX_ANCHORED, err)) != NULL ||
            err_wrap(err, "web.cors.origin");
 }
 
@@ -442,7 +502,9 @@ bool prometheus_half_check(const struct options *o, struct fs *fs, struct err *e
     bool ok = allow_origins(o, &origins, err) && store_api_check(o, fs, err);
     regex_release(origins);
     if (ok && o->query_replica_labels.n && (o->grpc_address.n == 0 || o->grpc_cert_file.n))
-        return err_set(err, ERR_INVALID, "--query.replica-label: replicas are asked at the port of --grpc-address, which has to be given, and without TLS");
+        return err_set(err, ERR_INVALID,
+                       "--query.replica-label: replicas are asked at the port of --grpc-address, "
+                       "which has to be given, and without TLS");
     return ok;
 }
 
@@ -455,14 +517,19 @@ static bool start(struct prometheus_half *p, struct err *err)
     tsdb_register_metrics(p->db, p->process->registry);
     metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
     gauge_set(&p->stats.build_info, 1);
-    if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) || !thread_start(&p->thread, "tsdb", run, p, err))
+    if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
+        !thread_start(&p->thread, "tsdb", run, p, err))
         return false;
-    reload_add(p->process->reload, &(struct reload_participant){ .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
-    return start_receiving(p, err) && remote_sending_start(p->process, p->db, &p->sending, err) && start_rules(p, err) &&
-           start_scraping(p, err) && shipping_start(p->shipping, err) && start_store_api(p, err);
+    reload_add(p->process->reload,
+               &(struct reload_participant){
+                   .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
+    return start_receiving(p, err) && remote_sending_start(p->process, p->db, &p->sending, err) &&
+           start_rules(p, err) && start_scraping(p, err) && shipping_start(p->shipping, err) &&
+           start_store_api(p, err);
 }
 
-bool prometheus_half_start(const struct prometheus_half_options *options, struct prometheus_half **out, struct err *err)
+bool prometheus_half_start(const struct prometheus_half_options *options,
+                           struct prometheus_half **out, struct err *err)
 {
     struct prometheus_half *p = *out = MEM_NEW(struct prometheus_half);
     p->o = *options;

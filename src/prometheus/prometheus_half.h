@@ -29,7 +29,8 @@ struct prometheus_half_options {
 };
 /* Opens the store (replay and repair included) and starts the threads. The flags are checked. *out is to be stopped after a failure,
  * too: its metrics are in the registry, which may be read until then. */
-MUST_CHECK bool prometheus_half_start(const struct prometheus_half_options *options, struct prometheus_half **out, struct err *err);
+MUST_CHECK bool prometheus_half_start(const struct prometheus_half_options *options,
+                                      struct prometheus_half **out, struct err *err);
 struct api_v1 *prometheus_half_api(struct prometheus_half *p);
 /* What this half tells to itself in other replicas, and hears from there. Any thread */
 extern const struct str_list prometheus_half_mesh_keys;

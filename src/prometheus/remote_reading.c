@@ -19,15 +19,22 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
     const struct config *c = rc->config;
     (void)prepared;
-    remote_reader_apply(arg, c->prometheus.remote_read, c->prometheus.remote_read_count, c->global.prometheus.external, (void *)(uintptr_t)c);
+    remote_reader_apply(arg, c->prometheus.remote_read, c->prometheus.remote_read_count,
+                        c->global.prometheus.external, (void *)(uintptr_t)c);
     reload_committed(rc);
 }
 
-struct remote_reader *remote_reading_start(const struct process *p, struct storage *local, const _Atomic bool *stop)
+struct remote_reader *remote_reading_start(const struct process *p, struct storage *local,
+                                           const _Atomic bool *stop)
 {
-    struct remote_reader *r = remote_reader_new(&(struct remote_reader_options){
-        .local = local, .margin_ms = 2 * p->options->tsdb_min_block_duration_ms, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .retain = config_owner_retain, .release = config_owner_release, .stop = stop });
-    reload_add(p->reload, &(struct reload_participant){ .arg = r, .check = remote_reading_check, .commit = commit });
+    struct remote_reader *r = remote_reader_new(
+        &(struct remote_reader_options){ .local = local,
+                                         .margin_ms = 2 * p->options->tsdb_min_block_duration_ms,
+                                         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+                                         .retain = config_owner_retain,
+                                         .release = config_owner_release,
+                                         .stop = stop });
+    reload_add(p->reload, &(struct reload_participant){
+                              .arg = r, .check = remote_reading_check, .commit = commit });
     return r;
 }

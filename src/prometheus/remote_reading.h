@@ -11,6 +11,7 @@
 /* Whether the far ends of the file could be asked: their TLS files are there. */
 MUST_CHECK bool remote_reading_check(const struct config *c, struct err *err);
 /* Adds itself to the reload. remote_reader_free() ends it. */
-struct remote_reader *remote_reading_start(const struct process *p, struct storage *local, const _Atomic bool *stop);
+struct remote_reader *remote_reading_start(const struct process *p, struct storage *local,
+                                           const _Atomic bool *stop);
 
 #endif

@@ -43,7 +43,8 @@ static void read_away(struct replica_reading *r, struct str path, int64_t oldest
     rest = buf_view(&text);
     while (r->away_count < PERIODS_MAX && str_split(&rest, '\n', &line)) {
         struct period p;
-        if (str_split(&line, ' ', &from) && num_parse_i64(from, 10, &p.from) && num_parse_i64(line, 10, &p.to) && p.to > oldest)
+        if (str_split(&line, ' ', &from) && num_parse_i64(from, 10, &p.from) &&
+            num_parse_i64(line, 10, &p.to) && p.to > oldest)
             r->away[r->away_count++] = p;
     }
     buf_deinit(&text);
@@ -72,7 +73,8 @@ static void note_away(struct replica_reading *r)
     read_away(r, path, oldest);
     bool is_long = r->o.last < r->o.now - 2 * r->o.interval_ms;
     if (is_long) /* by its end each target has been scraped */
-        add_away(r, (struct period){ r->o.last > oldest ? r->o.last : oldest, r->o.now + r->o.interval_ms });
+        add_away(r, (struct period){ r->o.last > oldest ? r->o.last : oldest,
+                                     r->o.now + r->o.interval_ms });
     for (size_t i = 0; i < r->away_count; i++)
         buf_printf(&text, "%lld %lld\n", (long long)r->away[i].from, (long long)r->away[i].to);
     if (is_long && !fs_replace_file(r->o.process->fs, path, buf_view(&text), &err))
@@ -93,7 +95,9 @@ static void find_replicas(void *arg, struct arena *a, struct str_list *out)
 {
     struct replica_reading *r = arg;
     sem_t is_answered;
-    struct api_ask ask = { .what = API_NODES, .done = answered, .user = &is_answered, .arena = a, .now = clock_wall() };
+    struct api_ask ask = {
+        .what = API_NODES, .done = answered, .user = &is_answered, .arena = a, .now = clock_wall()
+    };
     *out = (struct str_list){ 0 };
     sem_init(&is_answered, 0, 0);
     pthread_mutex_lock(&r->lock);
@@ -109,7 +113,9 @@ static void find_replicas(void *arg, struct arena *a, struct str_list *out)
     for (size_t i = 0; i < ask.nodes_count; i++) {
         const struct api_node *n = &ask.nodes[i];
         if (!n->self && n->tocsin)
-            v[out->n++] = arena_printf(a, "%.*s:%.*s", STR_ARG(str_sub(n->address, 0, str_rfind_byte(n->address, ':'))), STR_ARG(r->port));
+            v[out->n++] = arena_printf(
+                a, "%.*s:%.*s", STR_ARG(str_sub(n->address, 0, str_rfind_byte(n->address, ':'))),
+                STR_ARG(r->port));
     }
     out->v = v;
 }
@@ -117,24 +123,32 @@ static void find_replicas(void *arg, struct arena *a, struct str_list *out)
 /* ---- their samples, as if they were here ---- */
 
 /* Replicas have the same external labels, but for those that tell them apart. */
-static struct matchers *replicas_of(struct arena *a, struct labels external, struct str_list replica_labels)
+static struct matchers *replicas_of(struct arena *a, struct labels external,
+                                    struct str_list replica_labels)
 {
     struct matchers *ms = ARENA_NEW(a, struct matchers);
     *ms = (struct matchers){ arena_alloc_array(a, external.n, sizeof *ms->v), external.n };
     for (size_t i = 0; i < external.n; i++) {
-        ms->v[i] = (struct matcher){ .op = MATCH_EQ, .name = external.v[i].name, .value = external.v[i].value };
+        ms->v[i] = (struct matcher){ .op = MATCH_EQ,
+                                     .name = external.v[i].name,
+                                     .value = external.v[i].value };
         if (str_among(replica_labels.v, replica_labels.n, external.v[i].name))
             ms->v[i].op = MATCH_NE;
     }
     return ms;
 }
 
-static bool open_there(struct replica_reading *r, struct arena *a, struct labels external, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool open_there(struct replica_reading *r, struct arena *a, struct labels external,
+                       int64_t mint, int64_t maxt, struct querier **out, struct err *err)
 {
     static const struct str as_stored = STR_INIT(STORE_API_AS_STORED);
     /* Only samples: else counters of several would be made to go on, and fall back where ours do. */
-    const struct view_options o = { .replica_labels = { &as_stored, 1 }, .dedup = true, .partial = true, .only_samples = true,
-                                    .external = replicas_of(a, external, r->o.process->options->query_replica_labels) };
+    const struct view_options o = { .replica_labels = { &as_stored, 1 },
+                                    .dedup = true,
+                                    .partial = true,
+                                    .only_samples = true,
+                                    .external = replicas_of(
+                                        a, external, r->o.process->options->query_replica_labels) };
     return storage_querier(view_storage(&r->view, a, &o), a, mint, maxt, out, err);
 }
 
@@ -145,7 +159,8 @@ static struct replica_reading *reading_of(struct storage *st)
     return container_of(st, struct replica_reading, base);
 }
 
-static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                         struct querier **out, struct err *err)
 {
     struct replica_reading *r = reading_of(st);
     struct merge_source sources[1 + PERIODS_MAX];
@@ -158,7 +173,8 @@ static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int6
     if (r->away_count)
         reload_external_labels(r->o.process->reload, a, &external);
     for (size_t i = 0; external.n && i < r->away_count; i++) {
-        int64_t from = r->away[i].from > mint ? r->away[i].from : mint, to = r->away[i].to < maxt ? r->away[i].to : maxt;
+        int64_t from = r->away[i].from > mint ? r->away[i].from : mint,
+                to = r->away[i].to < maxt ? r->away[i].to : maxt;
         sources[n] = (struct merge_source){ .optional = true, .apart_ms = r->o.interval_ms / 2 };
         n += from <= to && open_there(r, a, external, from, to, &sources[n].querier, &ignored);
     }
@@ -166,7 +182,8 @@ static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int6
     return true;
 }
 
-static bool open_appender(struct storage *st, const struct append_options *o, struct appender **out, struct err *err)
+static bool open_appender(struct storage *st, const struct append_options *o, struct appender **out,
+                          struct err *err)
 {
     return storage_appender(reading_of(st)->o.inner, o, out, err);
 }
@@ -175,7 +192,9 @@ static bool start_time(struct storage *st, int64_t *t)
 {
     return storage_start_time(reading_of(st)->o.inner, t);
 }
-static const struct storage_ops storage_ops = { .querier = open_querier, .appender = open_appender, .start_time = start_time };
+static const struct storage_ops storage_ops = { .querier = open_querier,
+                                                .appender = open_appender,
+                                                .start_time = start_time };
 
 struct storage *replica_reading_storage(struct replica_reading *r)
 {
@@ -184,20 +203,28 @@ struct storage *replica_reading_storage(struct replica_reading *r)
 
 /* ---- life ---- */
 
-bool replica_reading_start(const struct replica_reading_options *o, struct replica_reading **out, struct err *err)
+bool replica_reading_start(const struct replica_reading_options *o, struct replica_reading **out,
+                           struct err *err)
 {
     const struct options *flags = o->process->options;
     *out = NULL;
     if (flags->query_replica_labels.n == 0)
         return true;
     if (!o->process->alerts.ask) {
-        log_warn("--query.replica-label has no effect on queries: replicas are found by the mesh of the alert half, which does not run (no `route`)");
+        log_warn("--query.replica-label has no effect on queries: replicas are found by the mesh "
+                 "of the alert half, which does not run (no `route`)");
         return true;
     }
     struct replica_reading *r = MEM_NEW(struct replica_reading);
-    *r = (struct replica_reading){ .base = { &storage_ops }, .o = *o, .port = str_from(flags->grpc_address, str_rfind_byte(flags->grpc_address, ':') + 1),
+    *r = (struct replica_reading){ .base = { &storage_ops },
+                                   .o = *o,
+                                   .port = str_from(flags->grpc_address,
+                                                    str_rfind_byte(flags->grpc_address, ':') + 1),
                                    .lock = PTHREAD_MUTEX_INITIALIZER };
-    const struct endpoints_options e = { .find = find_replicas, .find_arg = r, .info_timeout_ms = INFO_TIMEOUT_MS, .unhealthy_ms = UNHEALTHY_MS,
+    const struct endpoints_options e = { .find = find_replicas,
+                                         .find_arg = r,
+                                         .info_timeout_ms = INFO_TIMEOUT_MS,
+                                         .unhealthy_ms = UNHEALTHY_MS,
                                          .client = grpc_client_new() };
     r->view = (struct view){ .client = e.client, .timeout_ms = ASK_TIMEOUT_MS };
     *out = r;

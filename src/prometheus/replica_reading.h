@@ -17,14 +17,16 @@ struct replica_reading;
 struct replica_reading_options {
     const struct process *process;
     struct storage *inner;
-    wall_ms last, now;     /* the last sample in the store (INT64_MIN: none), and now */
-    int64_t interval_ms;   /* of scrapes */
-    int64_t retention_ms;  /* what is older is not missed; 0: nothing is too old */
+    wall_ms last, now;    /* the last sample in the store (INT64_MIN: none), and now */
+    int64_t interval_ms;  /* of scrapes */
+    int64_t retention_ms; /* what is older is not missed; 0: nothing is too old */
 };
 /* *out is NULL if no label is named, or there is no alert half. */
-MUST_CHECK bool replica_reading_start(const struct replica_reading_options *o, struct replica_reading **out, struct err *err);
+MUST_CHECK bool replica_reading_start(const struct replica_reading_options *o,
+                                      struct replica_reading **out, struct err *err);
 struct storage *replica_reading_storage(struct replica_reading *r);
-void replica_reading_quiesce(struct replica_reading *r); /* the alert half ends: it is not asked any more. NULL is fine */
-void replica_reading_stop(struct replica_reading *r);    /* no querier is open; NULL is fine */
+void replica_reading_quiesce(
+    struct replica_reading *r); /* the alert half ends: it is not asked any more. NULL is fine */
+void replica_reading_stop(struct replica_reading *r); /* no querier is open; NULL is fine */
 
 #endif

@@ -8,9 +8,9 @@
 #include "base/version.h"
 #include "discovery/discovery.h"
 #include "io/clock_io.h"
-#include "json/writer.h"
 #include "process/loop_thread.h"
 #include "scrape/scrape_io.h"
+#include "json/writer.h"
 
 #define USER_AGENT STR("Prometheus/" VERSION_OF_PROMETHEUS)
 
@@ -55,7 +55,8 @@ static struct failure_log *log_at(struct failure_logs logs, struct str path)
 }
 
 /* Opened again with every configuration, so that files can be rotated. */
-static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs *out, struct err *err)
+static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs *out,
+                      struct err *err)
 {
     struct failure_logs logs = { .v = mem_alloc_array(c->prometheus.jobs_count, sizeof *logs.v) };
     for (size_t i = 0; i < c->prometheus.jobs_count; i++) {
@@ -73,7 +74,8 @@ static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs
     return true;
 }
 
-static void scrape_failed(void *arg, const struct scrape_config *job, const struct target *t, struct str why)
+static void scrape_failed(void *arg, const struct scrape_config *job, const struct target *t,
+                          struct str why)
 {
     struct scraping *s = arg;
     struct buf line = { 0 }, now = { 0 };
@@ -94,7 +96,8 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
     lock_take(&s->logs_lock);
     const struct failure_log *l = log_at(s->logs, job->failure_log_file);
     if (l && !s->fs->write(s->fs, l->file, 0, line.p, line.n, &err))
-        log_error("Cannot write to the log of failed scrapes", LOG_STR("file", l->path), LOG_ERR(&err));
+        log_error("Cannot write to the log of failed scrapes", LOG_STR("file", l->path),
+                  LOG_ERR(&err));
     lock_give(&s->logs_lock);
     buf_deinit(&line);
     buf_deinit(&now);
@@ -129,8 +132,11 @@ static void apply(void *arg)
         const struct scrape_config *job = p->jobs[i];
         config_retain(c);
         jobs[i] = scrape_job_new(job, owner, config_owner_release);
-        consumers[i] = (struct discovery_consumer){ .name = job->job_name, .configs = &job->discovery, .retain = config_owner_retain,
-                                                    .release = config_owner_release, .owner = owner };
+        consumers[i] = (struct discovery_consumer){ .name = job->job_name,
+                                                    .configs = &job->discovery,
+                                                    .retain = config_owner_retain,
+                                                    .release = config_owner_release,
+                                                    .owner = owner };
     }
     lock_take(&s->logs_lock);
     close_logs(s->fs, s->logs);
@@ -189,8 +195,8 @@ static void collect(void *stats, void *arg)
     scrape_pools_collect(scraper_pools(s->scraper), stats);
 }
 
-bool scraping_start(const struct process *p, struct storage *storage, struct discovery_stats *stats, struct scraping **out,
-                    struct err *err)
+bool scraping_start(const struct process *p, struct storage *storage, struct discovery_stats *stats,
+                    struct scraping **out, struct err *err)
 {
     const struct options *o = p->options;
     struct scraping *s = *out = MEM_NEW(struct scraping);
@@ -199,21 +205,37 @@ bool scraping_start(const struct process *p, struct storage *storage, struct dis
     metric_stats_init(scrape_metrics, scrape_metrics_count, &s->stats);
     s->loop = loop_new_timed("targets");
     const struct scraper_options scraper = {
-        .storage = storage, .stats = &s->stats,
-        .user_agent = USER_AGENT, .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
-        .tolerance_ms = o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1, .seed = p->seed,
-        .offset_seed = str_hash(p->hostname, 0), .failed = scrape_failed, .arg = s,
+        .storage = storage,
+        .stats = &s->stats,
+        .user_agent = USER_AGENT,
+        .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .tolerance_ms =
+            o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1,
+        .seed = p->seed,
+        .offset_seed = str_hash(p->hostname, 0),
+        .failed = scrape_failed,
+        .arg = s,
         .replica_since = o->cluster_peers.n && !o->agent ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {
-        .loop = s->loop, .fs = p->fs, .user_agent = USER_AGENT, .stats = stats, .purpose = "scrape",
-        .settle_ms = o->scrape_discovery_reload_interval_ms, .updated = discovered, .arg = s,
+        .loop = s->loop,
+        .fs = p->fs,
+        .user_agent = USER_AGENT,
+        .stats = stats,
+        .purpose = "scrape",
+        .settle_ms = o->scrape_discovery_reload_interval_ms,
+        .updated = discovered,
+        .arg = s,
     };
     if (!scraper_start(&scraper, &s->scraper, err))
         return false;
     metric_registry_add(p->registry, scrape_metrics, scrape_metrics_count, &s->stats, collect, s);
     s->discovery = discovery_new(&discovery);
-    reload_add(p->reload, &(struct reload_participant){ .arg = s, .check = scraping_check, .prepare = prepare, .commit = commit, .drop = drop });
+    reload_add(p->reload, &(struct reload_participant){ .arg = s,
+                                                        .check = scraping_check,
+                                                        .prepare = prepare,
+                                                        .commit = commit,
+                                                        .drop = drop });
     return loop_thread_start(&s->thread, "targets", s->loop, err);
 }
 

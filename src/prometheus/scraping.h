@@ -14,7 +14,8 @@
 
 struct scraping;
 /* Nothing is scraped before the first configuration. scraping_stop() in any case. */
-MUST_CHECK bool scraping_start(const struct process *p, struct storage *storage, struct discovery_stats *stats, struct scraping **out,
+MUST_CHECK bool scraping_start(const struct process *p, struct storage *storage,
+                               struct discovery_stats *stats, struct scraping **out,
                                struct err *err);
 MUST_CHECK bool scraping_check(const struct config *c, struct err *err); /* what it would refuse */
 struct scrape_pools *scraping_pools(struct scraping *s);

@@ -22,7 +22,7 @@ struct shipping {
     struct objstore *objstore; /* NULL, as all that follows: no bucket */
     struct shipper *shipper;
     struct bucket_store *store;
-    wall_ms looked; /* 0: not since the last upload */
+    wall_ms looked;      /* 0: not since the last upload */
     _Atomic bool unseen; /* there may be uploads that queries would not find in the bucket yet */
     struct loop *loop;
     struct loop_timer next;
@@ -34,8 +34,11 @@ bool shipping_holds(void *shipping, const struct ulid *u, int level, enum tsdb_e
     struct shipping *s = shipping;
     struct str list = s->process->options->tsdb_delay_compact_file;
     if (s->shipper)
-        return shipper_needs(s->shipper, u) || (how == TSDB_DROPPED && (shipper_is_stuck(s->shipper, u) || atomic_load(&s->unseen)));
-    return how == TSDB_MERGED && level <= 1 && list.n && shipper_list_lacks(s->process->fs, list, u);
+        return shipper_needs(s->shipper, u) ||
+               (how == TSDB_DROPPED &&
+                (shipper_is_stuck(s->shipper, u) || atomic_load(&s->unseen)));
+    return how == TSDB_MERGED && level <= 1 && list.n &&
+           shipper_list_lacks(s->process->fs, list, u);
 }
 
 bool shipping_source(struct shipping *s, struct store_source *out)
@@ -66,7 +69,9 @@ static void round_of_uploads(void *arg)
     bool more = false;
     const struct config *c = reload_config(s->process->reload);
     const bool unseen = atomic_exchange(&s->unseen, true);
-    if (c && !shipper_round(s->shipper, c->global.prometheus.external, clock_wall_ms(), &more, &err) && err.code != ERR_CANCELLED)
+    if (c &&
+        !shipper_round(s->shipper, c->global.prometheus.external, clock_wall_ms(), &more, &err) &&
+        err.code != ERR_CANCELLED)
         log_warn("Shipping blocks failed; it is tried again", LOG_ERR(&err));
     if (more)
         s->looked = 0;
@@ -82,19 +87,24 @@ static void round_of_uploads(void *arg)
 static bool check_labels(const struct config *c, struct err *err)
 {
     return c->global.prometheus.external.n > 0 ||
-           err_set(err, ERR_INVALID, "global.external_labels: blocks in a bucket need labels that say whose samples they are, and there are none");
+           err_set(err, ERR_INVALID,
+                   "global.external_labels: blocks in a bucket need labels that say whose samples "
+                   "they are, and there are none");
 }
 
-bool shipping_read(const struct options *o, const struct config *c, struct fs *fs, struct objstore **out, struct err *err)
+bool shipping_read(const struct options *o, const struct config *c, struct fs *fs,
+                   struct objstore **out, struct err *err)
 {
     struct buf yaml = { 0 };
     *out = NULL;
     if (o->objstore_config.n == 0 && o->objstore_config_file.n == 0)
         return true;
     if (o->objstore_config.n && o->objstore_config_file.n)
-        return err_set(err, ERR_INVALID, "both --objstore.config and --objstore.config-file are given");
+        return err_set(err, ERR_INVALID,
+                       "both --objstore.config and --objstore.config-file are given");
     buf_str(&yaml, o->objstore_config);
-    if (!o->objstore_config_file.n || fs_read_file(fs, o->objstore_config_file, CONFIG_BYTES_MAX, &yaml, err))
+    if (!o->objstore_config_file.n ||
+        fs_read_file(fs, o->objstore_config_file, CONFIG_BYTES_MAX, &yaml, err))
         *out = objstore_open(buf_view(&yaml), env_get, fs, STR("tocsin/" TOCSIN_VERSION), err);
     buf_deinit(&yaml);
     return *out ? !c || check_labels(c, err) : err_wrap(err, "--objstore.config");
@@ -109,9 +119,16 @@ static void read_many(void *arg, size_t n, void (*one)(void *job, size_t i), voi
 static bool open_store(struct shipping *s, struct err *err)
 {
     struct path folder = { 0 };
-    struct str at = path_set(&folder, "%.*s/thanos/bucket", STR_ARG(s->process->options->tsdb_path));
-    const struct bucket_store_options store = { .bucket = objstore_bucket(s->objstore), .fs = s->process->fs, .folder = at, .parallel = read_many, .registry = s->process->registry,
-                                                .filter = { .maxt = INT64_MAX, .mint = INT64_MIN, .deletion_delay_s = 24 * 3600 } };
+    struct str at =
+        path_set(&folder, "%.*s/thanos/bucket", STR_ARG(s->process->options->tsdb_path));
+    const struct bucket_store_options store = {
+        .bucket = objstore_bucket(s->objstore),
+        .fs = s->process->fs,
+        .folder = at,
+        .parallel = read_many,
+        .registry = s->process->registry,
+        .filter = { .maxt = INT64_MAX, .mint = INT64_MIN, .deletion_delay_s = 24 * 3600 }
+    };
     bool ok = fs_mkdir_all(s->process->fs, at, err);
     if (ok)
         s->store = bucket_store_new(&store);
@@ -133,8 +150,12 @@ bool shipping_open(const struct process *p, struct shipping **out, struct err *e
     bucket_register_metrics(objstore_bucket(s->objstore), p->registry, objstore_name(s->objstore));
     if (!open_store(s, err))
         return false;
-    const struct shipper_options ship = { .fs = p->fs, .dir = p->options->tsdb_path, .bucket = objstore_bucket(s->objstore), .source = STR("sidecar"),
-                                          .compacted = true, .registry = p->registry };
+    const struct shipper_options ship = { .fs = p->fs,
+                                          .dir = p->options->tsdb_path,
+                                          .bucket = objstore_bucket(s->objstore),
+                                          .source = STR("sidecar"),
+                                          .compacted = true,
+                                          .registry = p->registry };
     s->shipper = shipper_new(&ship);
     reload_add(p->reload, &(struct reload_participant){ .check = check_labels });
     return true;

@@ -22,10 +22,12 @@ void shipping_free(struct shipping *s); /* after the store was closed; NULL is f
 /* The bucket that the flags name, not asked yet; *out is NULL if they name none. With a configuration (may be NULL) that does not say whose samples
  * these are it is an error, too; objstore_free() in any case. */
 struct objstore;
-MUST_CHECK bool shipping_read(const struct options *o, const struct config *c, struct fs *fs, struct objstore **out, struct err *err);
+MUST_CHECK bool shipping_read(const struct options *o, const struct config *c, struct fs *fs,
+                              struct objstore **out, struct err *err);
 
 /* The blocks of the bucket. False: there is none. */
 bool shipping_source(struct shipping *s, struct store_source *out);
-bool shipping_holds(void *shipping, const struct ulid *u, int level, enum tsdb_end how); /* tsdb_options.is_held */
+bool shipping_holds(void *shipping, const struct ulid *u, int level,
+                    enum tsdb_end how); /* tsdb_options.is_held */
 
 #endif

@@ -19,7 +19,9 @@ struct store_api {
     const struct protection *protection;
     struct store_server *server; /* for store_server_stop(); NULL: no address is given */
 };
-MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs, struct err *err); /* its certificates */
-MUST_CHECK bool store_api_start(struct store_api *s, struct err *err); /* all but `server` is filled */
+MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs,
+                                struct err *err); /* its certificates */
+MUST_CHECK bool store_api_start(struct store_api *s,
+                                struct err *err); /* all but `server` is filled */
 
 #endif

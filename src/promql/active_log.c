@@ -17,7 +17,8 @@ struct active_log {
     atomic_bool *taken;
 };
 
-static void show_left(struct fs *fs, struct str path, void (*seen)(void *arg, struct str json), void *arg)
+static void show_left(struct fs *fs, struct str path, void (*seen)(void *arg, struct str json),
+                      void *arg)
 {
     struct buf text = { 0 };
     struct err ignored = { 0 };
@@ -36,8 +37,9 @@ static void show_left(struct fs *fs, struct str path, void (*seen)(void *arg, st
     buf_deinit(&text);
 }
 
-bool active_log_open(struct fs *fs, struct str dir, size_t slots, void (*seen)(void *arg, struct str json), void *arg,
-                     struct active_log **out, struct err *err)
+bool active_log_open(struct fs *fs, struct str dir, size_t slots,
+                     void (*seen)(void *arg, struct str json), void *arg, struct active_log **out,
+                     struct err *err)
 {
     struct buf path = { 0 }, empty = { 0 };
     struct active_log *l = MEM_NEW(struct active_log);
@@ -48,7 +50,8 @@ bool active_log_open(struct fs *fs, struct str dir, size_t slots, void (*seen)(v
     show_left(fs, buf_view(&path), seen, arg);
     buf_byte(&empty, '[');
     buf_fill(&empty, '\0', slots * SLOT_BYTES);
-    bool ok = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &l->file, err) &&
+    bool ok = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &l->file,
+                       err) &&
               fs->write(fs, l->file, 0, empty.p, empty.n, err);
     buf_deinit(&path);
     buf_deinit(&empty);

@@ -17,7 +17,8 @@ struct active_log;
 
 /* Opens <dir>/queries.active with a slot for each of `slots` queries. What an earlier process left running is shown to `seen`
  * (may be NULL), one call with the JSON of each. */
-MUST_CHECK bool active_log_open(struct fs *fs, struct str dir, size_t slots, void (*seen)(void *arg, struct str json), void *arg,
+MUST_CHECK bool active_log_open(struct fs *fs, struct str dir, size_t slots,
+                                void (*seen)(void *arg, struct str json), void *arg,
                                 struct active_log **out, struct err *err);
 void active_log_close(struct active_log *l); /* NULL is fine */
 

@@ -14,7 +14,8 @@ struct group {
     struct labels labels;
     bool drop_name;
     uint8_t *kind; /* bits: 1 floats seen, 2 histograms seen */
-    double *a, *b, *n; /* by operation: sum and compensation, mean and M2 of Welford's algorithm (1962), value, count */
+    double *a, *b,
+        *n; /* by operation: sum and compensation, mean and M2 of Welford's algorithm (1962), value, count */
     struct average *avg;
     struct histogram_total **totals;
     struct vector members; /* quantile: its columns */
@@ -34,10 +35,10 @@ struct folding {
     struct buf key;
     struct str shape[SHAPE_MAX]; /* the names of the last series */
     size_t shape_n;
-    uint64_t grouped;            /* a bit for each of them that groups */
+    uint64_t grouped;                   /* a bit for each of them that groups */
     struct group *seen[1 << SEEN_BITS]; /* by the addresses of their values */
-    struct str label; /* count_values */
-    double *values;   /* quantile: of a step */
+    struct str label;                   /* count_values */
+    double *values;                     /* quantile: of a step */
     size_t values_capacity;
     bool histograms_ignored;
 };
@@ -67,7 +68,8 @@ static struct group *group_make(struct folding *z, const struct column *c, struc
     } else if (z->op != AGG_QUANTILE && !(g->a = eval_alloc(ev, n, sizeof *g->a))) {
         return NULL;
     }
-    if (two && (!(g->b = eval_alloc(ev, n, sizeof *g->b)) || !(g->n = eval_alloc(ev, n, sizeof *g->n))))
+    if (two &&
+        (!(g->b = eval_alloc(ev, n, sizeof *g->b)) || !(g->n = eval_alloc(ev, n, sizeof *g->n))))
         return NULL;
     if (!(z->groups = eval_grow(ev, z->groups, z->n, &z->capacity, sizeof(struct group *))))
         return NULL;
@@ -105,7 +107,9 @@ static void take_shape(struct folding *z, struct labels ls)
     z->grouped = 0;
     for (size_t i = 0; i < ls.n; i++) {
         z->shape[i] = ls.v[i].name;
-        z->grouped |= (uint64_t)label_is_projected(ls.v[i].name, &z->node->u.aggregate.grouping, !z->node->u.aggregate.without) << i;
+        z->grouped |= (uint64_t)label_is_projected(ls.v[i].name, &z->node->u.aggregate.grouping,
+                                                   !z->node->u.aggregate.without)
+                      << i;
     }
 }
 
@@ -115,7 +119,8 @@ static struct group **seen_place(struct folding *z, struct labels ls)
     if (!has_shape(z, ls))
         take_shape(z, ls);
     for (uint64_t rest = z->grouped; rest; rest &= rest - 1)
-        hash = (hash + (uintptr_t)ls.v[__builtin_ctzll(rest)].value.p) * UINT64_C(0x9e3779b97f4a7c15);
+        hash =
+            (hash + (uintptr_t)ls.v[__builtin_ctzll(rest)].value.p) * UINT64_C(0x9e3779b97f4a7c15);
     return &z->seen[hash >> (64 - SEEN_BITS)];
 }
 
@@ -124,7 +129,8 @@ static bool surely_belongs(const struct folding *z, struct labels ls, const stru
     size_t n = 0;
     for (uint64_t rest = z->grouped; rest; rest &= rest - 1, n++) {
         const struct label *l = &ls.v[__builtin_ctzll(rest)];
-        if (n == g->labels.n || !is_same(l->value, g->labels.v[n].value) || !is_same(l->name, g->labels.v[n].name))
+        if (n == g->labels.n || !is_same(l->value, g->labels.v[n].value) ||
+            !is_same(l->name, g->labels.v[n].name))
             return false;
     }
     return n == g->labels.n;
@@ -352,7 +358,8 @@ static bool finish_histogram(struct folding *z, struct group *g, size_t i, struc
         note_warning(ev, at, "conflicting counter resets during histogram aggregation");
     if (t->reconciled)
         note_info(ev, at, "mismatched custom buckets were reconciled during aggregation");
-    return column_set_histogram(ev, out, z->f->n, i, histogram_total_value(ev, t, z->op == AGG_AVG));
+    return column_set_histogram(ev, out, z->f->n, i,
+                                histogram_total_value(ev, t, z->op == AGG_AVG));
 }
 
 static double finish_float(struct folding *z, struct group *g, size_t i)
@@ -412,7 +419,8 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
     note_bad_quantile(ev, at, lo);
 }
 
-bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                    column_emit *emit, void *arg)
 {
     struct folding z = { .ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
     double *q = NULL;
@@ -429,7 +437,8 @@ bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_
             return eval_fail(ev, "invalid label name %s", note_quoted(ev, z.label));
     }
     column_emit *take = z.op == AGG_COUNT_VALUES ? count_values_one : fold_one;
-    bool ok = (z.op == AGG_QUANTILE ? eval_vector : eval_passing)(ev, f, n->u.aggregate.expr, take, &z);
+    bool ok =
+        (z.op == AGG_QUANTILE ? eval_vector : eval_passing)(ev, f, n->u.aggregate.expr, take, &z);
     eval_uncount(ev, before);
     if (ok && z.histograms_ignored)
         note_info(ev, n->u.aggregate.expr->start, "ignored histogram in %.*s aggregation",

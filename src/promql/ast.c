@@ -6,26 +6,32 @@
 struct str promql_type_text(enum promql_type t)
 {
     static const struct str names[] = {
-        [PROMQL_NONE] = STR_INIT("none"),     [PROMQL_SCALAR] = STR_INIT("scalar"), [PROMQL_STRING] = STR_INIT("string"),
-        [PROMQL_VECTOR] = STR_INIT("vector"), [PROMQL_MATRIX] = STR_INIT("matrix"),
+        [PROMQL_NONE] = STR_INIT("none"),     [PROMQL_SCALAR] = STR_INIT("scalar"),
+        [PROMQL_STRING] = STR_INIT("string"), [PROMQL_VECTOR] = STR_INIT("vector"),
+        [PROMQL_MATRIX] = STR_INIT("matrix"),
     };
     return names[t];
 }
 
 struct str promql_type_documented(enum promql_type t)
 {
-    return t == PROMQL_VECTOR ? STR("instant vector") : t == PROMQL_MATRIX ? STR("range vector") : promql_type_text(t);
+    return t == PROMQL_VECTOR   ? STR("instant vector")
+           : t == PROMQL_MATRIX ? STR("range vector")
+                                : promql_type_text(t);
 }
 
 struct str promql_op_text(enum promql_op op)
 {
     static const struct str names[] = {
-        [OP_ADD] = STR_INIT("+"),  [OP_SUB] = STR_INIT("-"),     [OP_MUL] = STR_INIT("*"),  [OP_DIV] = STR_INIT("/"),
-        [OP_MOD] = STR_INIT("%"),  [OP_POW] = STR_INIT("^"),     [OP_ATAN2] = STR_INIT("atan2"),
-        [OP_EQ] = STR_INIT("=="),  [OP_NE] = STR_INIT("!="),     [OP_LT] = STR_INIT("<"),   [OP_LE] = STR_INIT("<="),
-        [OP_GT] = STR_INIT(">"),   [OP_GE] = STR_INIT(">="),     [OP_TRIM_UPPER] = STR_INIT("</"),
-        [OP_TRIM_LOWER] = STR_INIT(">/"),
-        [OP_AND] = STR_INIT("and"), [OP_OR] = STR_INIT("or"),    [OP_UNLESS] = STR_INIT("unless"),
+        [OP_ADD] = STR_INIT("+"),         [OP_SUB] = STR_INIT("-"),
+        [OP_MUL] = STR_INIT("*"),         [OP_DIV] = STR_INIT("/"),
+        [OP_MOD] = STR_INIT("%"),         [OP_POW] = STR_INIT("^"),
+        [OP_ATAN2] = STR_INIT("atan2"),   [OP_EQ] = STR_INIT("=="),
+        [OP_NE] = STR_INIT("!="),         [OP_LT] = STR_INIT("<"),
+        [OP_LE] = STR_INIT("<="),         [OP_GT] = STR_INIT(">"),
+        [OP_GE] = STR_INIT(">="),         [OP_TRIM_UPPER] = STR_INIT("</"),
+        [OP_TRIM_LOWER] = STR_INIT(">/"), [OP_AND] = STR_INIT("and"),
+        [OP_OR] = STR_INIT("or"),         [OP_UNLESS] = STR_INIT("unless"),
     };
     return names[op];
 }
@@ -33,11 +39,19 @@ struct str promql_op_text(enum promql_op op)
 struct str promql_aggregation_text(enum promql_aggregation a)
 {
     static const struct str names[] = {
-        [AGG_SUM] = STR_INIT("sum"),           [AGG_AVG] = STR_INIT("avg"),       [AGG_COUNT] = STR_INIT("count"),
-        [AGG_MIN] = STR_INIT("min"),           [AGG_MAX] = STR_INIT("max"),       [AGG_GROUP] = STR_INIT("group"),
-        [AGG_STDDEV] = STR_INIT("stddev"),     [AGG_STDVAR] = STR_INIT("stdvar"), [AGG_TOPK] = STR_INIT("topk"),
-        [AGG_BOTTOMK] = STR_INIT("bottomk"),   [AGG_COUNT_VALUES] = STR_INIT("count_values"),
-        [AGG_QUANTILE] = STR_INIT("quantile"), [AGG_LIMITK] = STR_INIT("limitk"),
+        [AGG_SUM] = STR_INIT("sum"),
+        [AGG_AVG] = STR_INIT("avg"),
+        [AGG_COUNT] = STR_INIT("count"),
+        [AGG_MIN] = STR_INIT("min"),
+        [AGG_MAX] = STR_INIT("max"),
+        [AGG_GROUP] = STR_INIT("group"),
+        [AGG_STDDEV] = STR_INIT("stddev"),
+        [AGG_STDVAR] = STR_INIT("stdvar"),
+        [AGG_TOPK] = STR_INIT("topk"),
+        [AGG_BOTTOMK] = STR_INIT("bottomk"),
+        [AGG_COUNT_VALUES] = STR_INIT("count_values"),
+        [AGG_QUANTILE] = STR_INIT("quantile"),
+        [AGG_LIMITK] = STR_INIT("limitk"),
         [AGG_LIMIT_RATIO] = STR_INIT("limit_ratio"),
     };
     return names[a];
@@ -65,13 +79,20 @@ struct promql_node *promql_child(const struct promql_node *n, size_t i)
     case NODE_NUMBER:
     case NODE_STRING:
     case NODE_SELECTOR:
-    case NODE_DURATION: break;
-    case NODE_MATRIX: return i ? NULL : n->u.matrix.selector;
-    case NODE_SUBQUERY: return i ? NULL : n->u.subquery.expr;
-    case NODE_PAREN: return i ? NULL : n->u.paren.expr;
-    case NODE_UNARY: return i ? NULL : n->u.unary.expr;
-    case NODE_BINARY: return i == 0 ? n->u.binary.l : i == 1 ? n->u.binary.r : NULL;
-    case NODE_CALL: return i < n->u.call.args_count ? n->u.call.args[i] : NULL;
+    case NODE_DURATION:
+        break;
+    case NODE_MATRIX:
+        return i ? NULL : n->u.matrix.selector;
+    case NODE_SUBQUERY:
+        return i ? NULL : n->u.subquery.expr;
+    case NODE_PAREN:
+        return i ? NULL : n->u.paren.expr;
+    case NODE_UNARY:
+        return i ? NULL : n->u.unary.expr;
+    case NODE_BINARY:
+        return i == 0 ? n->u.binary.l : i == 1 ? n->u.binary.r : NULL;
+    case NODE_CALL:
+        return i < n->u.call.args_count ? n->u.call.args[i] : NULL;
     case NODE_AGGREGATE:
         i += !n->u.aggregate.param;
         return i == 0 ? n->u.aggregate.param : i == 1 ? n->u.aggregate.expr : NULL;

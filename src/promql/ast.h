@@ -14,8 +14,9 @@
 #include <stdint.h>
 
 enum promql_type { PROMQL_NONE, PROMQL_SCALAR, PROMQL_STRING, PROMQL_VECTOR, PROMQL_MATRIX };
-struct str promql_type_text(enum promql_type t);       /* "vector", "matrix": as results say */
-struct str promql_type_documented(enum promql_type t); /* "instant vector", "range vector": as errors say */
+struct str promql_type_text(enum promql_type t); /* "vector", "matrix": as results say */
+struct str promql_type_documented(
+    enum promql_type t); /* "instant vector", "range vector": as errors say */
 
 enum promql_kind {
     NODE_NUMBER,
@@ -32,10 +33,24 @@ enum promql_kind {
 };
 
 enum promql_op {
-    OP_ADD, OP_SUB, OP_MUL, OP_DIV, OP_MOD, OP_POW, OP_ATAN2,
-    OP_EQ, OP_NE, OP_LT, OP_LE, OP_GT, OP_GE,
-    OP_TRIM_UPPER, OP_TRIM_LOWER,
-    OP_AND, OP_OR, OP_UNLESS,
+    OP_ADD,
+    OP_SUB,
+    OP_MUL,
+    OP_DIV,
+    OP_MOD,
+    OP_POW,
+    OP_ATAN2,
+    OP_EQ,
+    OP_NE,
+    OP_LT,
+    OP_LE,
+    OP_GT,
+    OP_GE,
+    OP_TRIM_UPPER,
+    OP_TRIM_LOWER,
+    OP_AND,
+    OP_OR,
+    OP_UNLESS,
 };
 struct str promql_op_text(enum promql_op op);
 static inline bool promql_op_is_comparison(enum promql_op op)
@@ -53,8 +68,20 @@ static inline bool promql_op_is_set(enum promql_op op)
 }
 
 enum promql_aggregation {
-    AGG_SUM, AGG_AVG, AGG_COUNT, AGG_MIN, AGG_MAX, AGG_GROUP, AGG_STDDEV, AGG_STDVAR,
-    AGG_TOPK, AGG_BOTTOMK, AGG_COUNT_VALUES, AGG_QUANTILE, AGG_LIMITK, AGG_LIMIT_RATIO,
+    AGG_SUM,
+    AGG_AVG,
+    AGG_COUNT,
+    AGG_MIN,
+    AGG_MAX,
+    AGG_GROUP,
+    AGG_STDDEV,
+    AGG_STDVAR,
+    AGG_TOPK,
+    AGG_BOTTOMK,
+    AGG_COUNT_VALUES,
+    AGG_QUANTILE,
+    AGG_LIMITK,
+    AGG_LIMIT_RATIO,
 };
 struct str promql_aggregation_text(enum promql_aggregation a);
 
@@ -89,29 +116,39 @@ struct promql_matching {
     double fill_left_value, fill_right_value;
 };
 
-enum promql_duration_op { DUR_OP, DUR_NEG, DUR_POS, DUR_PAREN, DUR_STEP, DUR_RANGE, DUR_MIN, DUR_MAX };
+enum promql_duration_op {
+    DUR_OP,
+    DUR_NEG,
+    DUR_POS,
+    DUR_PAREN,
+    DUR_STEP,
+    DUR_RANGE,
+    DUR_MIN,
+    DUR_MAX
+};
 
 struct promql_function; /* functions_int.h */
 struct cached;          /* eval_int.h */
 
 struct promql_selector {
-    struct str name; /* outside the braces; empty: none */
+    struct str name;          /* outside the braces; empty: none */
     struct matchers matchers; /* with __name__ of `name` */
     struct promql_place place;
     bool skip_empty_check; /* second argument of info() */
     bool stats_only;       /* set by the planner: histograms need only count and sum */
     bool with_times;       /* set by the planner: timestamp() wants the samples' own times */
     bool with_starts;      /* set by the planner: start_timestamp() */
-    const struct promql_node *around; /* set by the planner: the innermost call or aggregation of this alone; NULL: none */
-    bool is_argument;      /* set by the planner: nothing stands between the two */
+    const struct promql_node *
+        around; /* set by the planner: the innermost call or aggregation of this alone; NULL: none */
+    bool is_argument; /* set by the planner: nothing stands between the two */
 };
 
 struct promql_node {
     enum promql_kind kind;
     enum promql_type type;
-    uint32_t start, end; /* byte offsets, end is past the last */
-    uint32_t depth;      /* of the tree below, this node included */
-    bool invariant;      /* set by the planner: evaluated once, repeated for all steps */
+    uint32_t start, end;   /* byte offsets, end is past the last */
+    uint32_t depth;        /* of the tree below, this node included */
+    bool invariant;        /* set by the planner: evaluated once, repeated for all steps */
     struct cached *shared; /* set by the planner: the query says it more than once */
     union {
         struct {
@@ -142,7 +179,7 @@ struct promql_node {
         struct {
             enum promql_op op;
             bool return_bool;
-            bool grouped; /* on, ignoring or group_x was written */
+            bool grouped;   /* on, ignoring or group_x was written */
             uint32_t op_at; /* byte offset of the operator */
             struct promql_node *l, *r;
             struct promql_matching matching;
@@ -151,7 +188,8 @@ struct promql_node {
             const struct promql_function *fn;
             struct promql_node **args;
             size_t args_count;
-            struct regex *re; /* of label_replace(); NULL: it does not compile, which is an error of the run */
+            struct regex *
+                re; /* of label_replace(); NULL: it does not compile, which is an error of the run */
         } call;
         struct {
             enum promql_aggregation op;

@@ -4,22 +4,27 @@
 
 #include <math.h>
 
-static void incompatible(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r)
+static void incompatible(struct eval *ev, const struct promql_node *n, const struct point *l,
+                         const struct point *r)
 {
-    note_info(ev, n->start, "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
-              STR_ARG(promql_op_text(n->u.binary.op)), l->kind == CELL_HISTOGRAM ? "histogram" : "float",
-              STR_ARG(promql_op_text(n->u.binary.op)), r->kind == CELL_HISTOGRAM ? "histogram" : "float");
+    note_info(
+        ev, n->start,
+        "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
+        STR_ARG(promql_op_text(n->u.binary.op)), l->kind == CELL_HISTOGRAM ? "histogram" : "float",
+        STR_ARG(promql_op_text(n->u.binary.op)), r->kind == CELL_HISTOGRAM ? "histogram" : "float");
 }
 
-static void add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r,
-                           struct point *out)
+static void add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l,
+                           const struct point *r, struct point *out)
 {
     bool sub = n->u.binary.op == OP_SUB;
     struct float_histogram *h = histogram_clone(ev, l->h);
     struct histogram_notes notes = { 0 };
-    bool ok = sub ? float_histogram_sub(ev->a, h, r->h, &notes) : float_histogram_add(ev->a, h, r->h, &notes);
+    bool ok = sub ? float_histogram_sub(ev->a, h, r->h, &notes)
+                  : float_histogram_add(ev->a, h, r->h, &notes);
     if (!ok) {
-        note_warning(ev, n->start, "incompatible bucket layout encountered for binary operator %.*s",
+        note_warning(ev, n->start,
+                     "incompatible bucket layout encountered for binary operator %.*s",
                      STR_ARG(promql_op_text(n->u.binary.op)));
         return;
     }
@@ -37,7 +42,8 @@ static void add_histograms(struct eval *ev, const struct promql_node *n, const s
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
 }
 
-static void scale(struct eval *ev, const struct float_histogram *h, double by, bool divide, struct point *out)
+static void scale(struct eval *ev, const struct float_histogram *h, double by, bool divide,
+                  struct point *out)
 {
     struct float_histogram *copy = histogram_clone(ev, h);
     if (divide)
@@ -48,8 +54,8 @@ static void scale(struct eval *ev, const struct float_histogram *h, double by, b
     *out = (struct point){ CELL_HISTOGRAM, 0, copy };
 }
 
-void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r, struct point *out,
-                   bool *keep)
+void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l,
+                   const struct point *r, struct point *out, bool *keep)
 {
     enum promql_op op = n->u.binary.op;
     bool lh = l->kind == CELL_HISTOGRAM, rh = r->kind == CELL_HISTOGRAM;
@@ -72,7 +78,8 @@ void binary_points(struct eval *ev, const struct promql_node *n, const struct po
     } else if (!lh && rh && op == OP_MUL) {
         scale(ev, r->h, l->v, false, out);
     } else if (lh && !rh && promql_op_is_trim(op)) {
-        *out = (struct point){ CELL_HISTOGRAM, 0, histogram_trim(ev, l->h, r->v, op == OP_TRIM_UPPER) };
+        *out = (struct point){ CELL_HISTOGRAM, 0,
+                               histogram_trim(ev, l->h, r->v, op == OP_TRIM_UPPER) };
     } else {
         incompatible(ev, n, l, r);
     }
@@ -104,7 +111,8 @@ static size_t scalar_cells(struct by_scalar *b, struct column *c)
         struct point own = { c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
         struct point other = { CELL_FLOAT, b->scalar[i], NULL }, out;
         bool keep;
-        binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other, &out, &keep);
+        binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other,
+                      &out, &keep);
         if (compare && out.kind != CELL_NONE) {
             if (n->u.binary.return_bool)
                 out = (struct point){ CELL_FLOAT, keep, NULL };
@@ -128,7 +136,8 @@ static bool plain_cells(const struct by_scalar *b, struct column *c)
     if (c->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
         return false;
     for (size_t i = 0; i < b->f->n; i++)
-        c->v[i] = b->scalar_left ? math_op(op, b->scalar[i], c->v[i]) : math_op(op, c->v[i], b->scalar[i]);
+        c->v[i] = b->scalar_left ? math_op(op, b->scalar[i], c->v[i])
+                                 : math_op(op, c->v[i], b->scalar[i]);
     return true;
 }
 
@@ -142,13 +151,20 @@ static bool scalar_one(void *arg, struct column *c)
     return uniqueness_check(b->ev, &b->unique, c, b->f->n) && b->emit(b->arg, c);
 }
 
-bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                 column_emit *emit, void *arg)
 {
     const struct promql_node *l = n->u.binary.l, *r = n->u.binary.r;
     if (l->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR)
-        return promql_op_is_set(n->u.binary.op) ? sets_eval(ev, f, n, emit, arg) : matching_eval(ev, f, n, emit, arg);
+        return promql_op_is_set(n->u.binary.op) ? sets_eval(ev, f, n, emit, arg)
+                                                : matching_eval(ev, f, n, emit, arg);
     enum promql_op op = n->u.binary.op;
-    struct by_scalar b = { .ev = ev, .f = f, .node = n, .scalar_left = l->type == PROMQL_SCALAR, .emit = emit, .arg = arg };
+    struct by_scalar b = { .ev = ev,
+                           .f = f,
+                           .node = n,
+                           .scalar_left = l->type == PROMQL_SCALAR,
+                           .emit = emit,
+                           .arg = arg };
     b.drops = n->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
     b.unique.armed = b.drops && !ev->delayed && names_may_differ(b.scalar_left ? r : l);
     b.scalar = eval_scalar_new(ev, f, b.scalar_left ? l : r);

@@ -12,7 +12,8 @@ struct column *column_new(struct eval *ev, size_t n)
 
 void column_clear(struct column *c, size_t n)
 {
-    if (n == 1) /* an instant query does this for each series, and the call would cost more than all else here */
+    if (n ==
+        1) /* an instant query does this for each series, and the call would cost more than all else here */
         c->kind[0] = CELL_NONE;
     else
         memset(c->kind, CELL_NONE, n);
@@ -42,7 +43,8 @@ size_t column_cost(const struct column *c, size_t n)
     return cost;
 }
 
-bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i, const struct float_histogram *h)
+bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
+                          const struct float_histogram *h)
 {
     if (!c->h && !(c->h = eval_alloc(ev, n, sizeof *c->h)))
         return false;
@@ -128,13 +130,15 @@ struct str labels_bytes(struct eval *ev, struct labels ls)
 static bool is_name_label(struct str name)
 {
     return name.n > 4 && name.p[0] == '_' && name.p[1] == '_' &&
-           (str_eq(name, STR("__name__")) || str_eq(name, STR("__type__")) || str_eq(name, STR("__unit__")));
+           (str_eq(name, STR("__name__")) || str_eq(name, STR("__type__")) ||
+            str_eq(name, STR("__unit__")));
 }
 
 struct labels labels_without_name(struct eval *ev, struct labels ls)
 {
     size_t found = 0, at = 0;
-    for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_'); i++) { /* they are sorted */
+    for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_');
+         i++) { /* they are sorted */
         if (is_name_label(ls.v[i].name)) {
             found++;
             at = i;
@@ -186,7 +190,8 @@ bool label_is_projected(struct str name, const struct str_list *names, bool keep
     return !keep && !str_eq(name, STR("__name__"));
 }
 
-struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names, bool keep)
+struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
+                             bool keep)
 {
     struct label *v = arena_alloc_array(ev->a, ls.n + 1, sizeof *v);
     size_t n = 0;
@@ -196,7 +201,8 @@ struct labels labels_project(struct eval *ev, struct labels ls, const struct str
     return (struct labels){ v, n };
 }
 
-struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names, bool keep)
+struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names,
+                                bool keep)
 {
     buf_reset(b);
     for (size_t i = 0; i < ls.n; i++)

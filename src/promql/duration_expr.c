@@ -20,15 +20,21 @@ static struct promql_node *dur_call(struct parser *p)
 {
     const struct token *t = parse_next(p);
     bool two = t->kind == T_MIN_OF || t->kind == T_MAX_OF;
-    struct promql_node *n = dur_node(p, t->kind == T_STEP ? DUR_STEP : t->kind == T_RANGE ? DUR_RANGE
-                                     : t->kind == T_MIN_OF ? DUR_MIN : DUR_MAX, t->start);
+    struct promql_node *n = dur_node(p,
+                                     t->kind == T_STEP     ? DUR_STEP
+                                     : t->kind == T_RANGE  ? DUR_RANGE
+                                     : t->kind == T_MIN_OF ? DUR_MIN
+                                                           : DUR_MAX,
+                                     t->start);
     if (!n)
         return NULL;
     bool ok = parse_take(p, T_LPAREN);
     if (ok && two)
-        ok = (n->u.duration.l = parse_dur(p, 0)) && parse_take(p, T_COMMA) && (n->u.duration.r = parse_dur(p, 0));
+        ok = (n->u.duration.l = parse_dur(p, 0)) && parse_take(p, T_COMMA) &&
+             (n->u.duration.r = parse_dur(p, 0));
     if (!ok || !parse_take(p, T_RPAREN))
-        return parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
+        return parse_unexpected(p, "subquery or range selector",
+                                "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
 }
 
@@ -44,11 +50,13 @@ static struct promql_node *dur_paren(struct parser *p)
     if (!n || !(n->u.duration.l = parse_dur(p, 0)))
         return NULL;
     if (!parse_take(p, T_RPAREN))
-        return parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
+        return parse_unexpected(p, "subquery or range selector",
+                                "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
 }
 
-static struct promql_node *dur_signed(struct parser *p, const struct token *sign, struct promql_node *inner)
+static struct promql_node *dur_signed(struct parser *p, const struct token *sign,
+                                      struct promql_node *inner)
 {
     if (!inner)
         return NULL;

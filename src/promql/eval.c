@@ -36,7 +36,8 @@ bool promql_budget_book(struct promql_budget *b, size_t *booked, size_t needed, 
     size_t before = atomic_fetch_add_explicit(&b->used_bytes, missing, memory_order_relaxed);
     *booked += missing;
     return *booked <= PROMQL_BUDGET_SMALL || before + missing <= b->max_bytes ||
-           err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory", b->max_bytes);
+           err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory",
+                   b->max_bytes);
 }
 
 void promql_budget_keep(struct promql_budget *b, size_t *booked, size_t kept)
@@ -52,12 +53,14 @@ static bool book(struct eval *ev, size_t more)
 {
     struct promql_budget *b = ev->run->budget;
     size_t needed = ev->a->used_bytes + more;
-    return !b || LIKELY(needed <= ev->booked) || promql_budget_book(b, &ev->booked, needed, ev->err);
+    return !b || LIKELY(needed <= ev->booked) ||
+           promql_budget_book(b, &ev->booked, needed, ev->err);
 }
 
 bool eval_poll(struct eval *ev)
 {
-    int stop = ev->run->stop ? atomic_load_explicit(ev->run->stop, memory_order_relaxed) : PROMQL_GO_ON;
+    int stop =
+        ev->run->stop ? atomic_load_explicit(ev->run->stop, memory_order_relaxed) : PROMQL_GO_ON;
     if (UNLIKELY(stop == PROMQL_CANCELLED))
         return err_set(ev->err, ERR_CANCELLED, "query was canceled in expression evaluation");
     if (UNLIKELY(stop == PROMQL_TIMED_OUT))
@@ -71,7 +74,8 @@ bool eval_count(struct eval *ev, size_t samples)
     if (ev->samples > ev->samples_peak)
         ev->samples_peak = ev->samples;
     return ev->samples <= ev->samples_max ||
-           err_set(ev->err, ERR_LIMIT, "query processing would load too many samples into memory in query execution");
+           err_set(ev->err, ERR_LIMIT,
+                   "query processing would load too many samples into memory in query execution");
 }
 
 /* Whatever grows comes by here, so that it is also told to stop here. */
@@ -79,7 +83,9 @@ void *eval_alloc(struct eval *ev, size_t count, size_t size)
 {
     if (!eval_poll(ev))
         return NULL;
-    if (count > (ev->memory_max - (ev->a->used_bytes < ev->memory_max ? ev->a->used_bytes : ev->memory_max)) / size) {
+    if (count > (ev->memory_max -
+                 (ev->a->used_bytes < ev->memory_max ? ev->a->used_bytes : ev->memory_max)) /
+                    size) {
         out_of_memory(ev);
         return NULL;
     }
@@ -107,7 +113,8 @@ static bool collect_one(void *arg, struct column *c)
     struct collector *k = arg;
     return vector_add(k->ev, k->out, column_keep(k->ev, c, k->n));
 }
-bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                  column_emit *emit, void *arg)
 {
     const void *outer = ev->keeps_nothing;
     ev->keeps_nothing = arg;
@@ -116,8 +123,8 @@ bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_no
     return ok;
 }
 
-bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n, struct uniqueness *u,
-                         column_emit *emit, void *arg)
+bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                         struct uniqueness *u, column_emit *emit, void *arg)
 {
     u->armed = !ev->delayed && names_may_differ(n);
     bool ok = eval_vector(ev, f, n, emit, arg);
@@ -125,7 +132,8 @@ bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct pr
     return ok;
 }
 
-bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n, struct vector *out)
+bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                  struct vector *out)
 {
     struct collector k = { ev, f->n, out };
     return eval_vector(ev, f, n, collect_one, &k);
@@ -219,7 +227,8 @@ static bool negate_one(void *arg, struct column *c)
     return uniqueness_check(g->ev, &g->unique, c, g->n) && g->emit(g->arg, c);
 }
 
-static bool unary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+static bool unary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                       column_emit *emit, void *arg)
 {
     if (!n->u.unary.minus)
         return eval_vector(ev, f, n->u.unary.expr, emit, arg);
@@ -227,15 +236,21 @@ static bool unary_eval(struct eval *ev, const struct frame *f, const struct prom
     return eval_dropping_names(ev, f, n->u.unary.expr, &g.unique, negate_one, &g);
 }
 
-static bool vector_node(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+static bool vector_node(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                        column_emit *emit, void *arg)
 {
     switch (n->kind) {
-    case NODE_SELECTOR: return selector_eval(ev, f, n, emit, arg);
-    case NODE_PAREN: return eval_vector(ev, f, n->u.paren.expr, emit, arg);
-    case NODE_UNARY: return unary_eval(ev, f, n, emit, arg);
-    case NODE_BINARY: return binary_eval(ev, f, n, emit, arg);
+    case NODE_SELECTOR:
+        return selector_eval(ev, f, n, emit, arg);
+    case NODE_PAREN:
+        return eval_vector(ev, f, n->u.paren.expr, emit, arg);
+    case NODE_UNARY:
+        return unary_eval(ev, f, n, emit, arg);
+    case NODE_BINARY:
+        return binary_eval(ev, f, n, emit, arg);
     case NODE_AGGREGATE:
-        return (promql_aggregation_selects(n->u.aggregate.op) ? select_k_eval : aggregate_eval)(ev, f, n, emit, arg);
+        return (promql_aggregation_selects(n->u.aggregate.op) ? select_k_eval : aggregate_eval)(
+            ev, f, n, emit, arg);
     case NODE_CALL:
         if (n->u.call.fn->range)
             return range_call_eval(ev, f, n, emit, arg);
@@ -244,13 +259,15 @@ static bool vector_node(struct eval *ev, const struct frame *f, const struct pro
     case NODE_STRING:
     case NODE_MATRIX:
     case NODE_SUBQUERY:
-    case NODE_DURATION: break;
+    case NODE_DURATION:
+        break;
     }
     ASSERT(false);
     return false;
 }
 
-bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                 column_emit *emit, void *arg)
 {
     if (f->n == 0)
         return true;
@@ -276,14 +293,16 @@ bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_nod
 
 /* ---- scalars ---- */
 
-static bool scalar_node(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+static bool scalar_node(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                        double *out)
 {
     switch (n->kind) {
     case NODE_NUMBER:
         for (size_t i = 0; i < f->n; i++)
             out[i] = n->u.number.value;
         return true;
-    case NODE_PAREN: return eval_scalar(ev, f, n->u.paren.expr, out);
+    case NODE_PAREN:
+        return eval_scalar(ev, f, n->u.paren.expr, out);
     case NODE_UNARY:
         if (!eval_scalar(ev, f, n->u.unary.expr, out))
             return false;
@@ -293,7 +312,8 @@ static bool scalar_node(struct eval *ev, const struct frame *f, const struct pro
     case NODE_BINARY: {
         enum promql_op op = n->u.binary.op;
         if (promql_op_is_trim(op))
-            return eval_fail(ev, "operator \"%.*s\" not allowed for Scalar operations", STR_ARG(promql_op_text(op)));
+            return eval_fail(ev, "operator \"%.*s\" not allowed for Scalar operations",
+                             STR_ARG(promql_op_text(op)));
         double *r = eval_alloc(ev, f->n, sizeof *r);
         if (!r || !eval_scalar(ev, f, n->u.binary.l, out) || !eval_scalar(ev, f, n->u.binary.r, r))
             return false;
@@ -301,13 +321,15 @@ static bool scalar_node(struct eval *ev, const struct frame *f, const struct pro
             out[i] = math_op(op, out[i], r[i]);
         return true;
     }
-    case NODE_CALL: return n->u.call.fn->scalar(ev, f, n, out);
+    case NODE_CALL:
+        return n->u.call.fn->scalar(ev, f, n, out);
     case NODE_STRING:
     case NODE_SELECTOR:
     case NODE_MATRIX:
     case NODE_SUBQUERY:
     case NODE_AGGREGATE:
-    case NODE_DURATION: break;
+    case NODE_DURATION:
+        break;
     }
     ASSERT(false);
     return false;
@@ -355,16 +377,24 @@ bool names_may_differ(const struct promql_node *n)
                 return false;
         }
         return true;
-    case NODE_MATRIX: return names_may_differ(n->u.matrix.selector);
-    case NODE_SUBQUERY: return names_may_differ(n->u.subquery.expr);
-    case NODE_PAREN: return names_may_differ(n->u.paren.expr);
-    case NODE_UNARY: return !n->u.unary.minus && names_may_differ(n->u.unary.expr);
-    case NODE_CALL: return n->u.call.fn->keeps_name;
-    case NODE_BINARY: return n->u.binary.op >= OP_EQ; /* all but arithmetic keep them */
-    case NODE_AGGREGATE: return grouped_by_name(n);
+    case NODE_MATRIX:
+        return names_may_differ(n->u.matrix.selector);
+    case NODE_SUBQUERY:
+        return names_may_differ(n->u.subquery.expr);
+    case NODE_PAREN:
+        return names_may_differ(n->u.paren.expr);
+    case NODE_UNARY:
+        return !n->u.unary.minus && names_may_differ(n->u.unary.expr);
+    case NODE_CALL:
+        return n->u.call.fn->keeps_name;
+    case NODE_BINARY:
+        return n->u.binary.op >= OP_EQ; /* all but arithmetic keep them */
+    case NODE_AGGREGATE:
+        return grouped_by_name(n);
     case NODE_NUMBER:
     case NODE_STRING:
-    case NODE_DURATION: break;
+    case NODE_DURATION:
+        break;
     }
     return true;
 }
@@ -388,15 +418,19 @@ static bool run_all(struct eval *ev, const struct promql_expr *e, struct promql_
     const struct promql_run *run = ev->run;
     struct stopwatch watch = stopwatch_start();
     const struct frame f = { run->start_ms, run->step_ms > 0 ? run->step_ms : 1,
-                             run->is_range && run->step_ms > 0 ? (size_t)((run->end_ms - run->start_ms) / run->step_ms) + 1 : 1 };
+                             run->is_range && run->step_ms > 0
+                                 ? (size_t)((run->end_ms - run->start_ms) / run->step_ms) + 1
+                                 : 1 };
     ev->query_frame = &f;
-    if ((ev->features & PROMQL_PER_STEP_STATS) && !(ev->per_step = eval_alloc(ev, f.n, sizeof *ev->per_step)))
+    if ((ev->features & PROMQL_PER_STEP_STATS) &&
+        !(ev->per_step = eval_alloc(ev, f.n, sizeof *ev->per_step)))
         return false;
     const struct promql_node *root = plan_tree(ev, promql_root(e));
     if (!root)
         return false;
     int64_t mint, maxt;
-    if (plan_bounds(ev, root, &f, &mint, &maxt) && !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, ev->err))
+    if (plan_bounds(ev, root, &f, &mint, &maxt) &&
+        !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, ev->err))
         return false;
     r->stats.prepare_s = stopwatch_seconds(watch);
     struct stopwatch inner = stopwatch_start();
@@ -419,13 +453,16 @@ static bool run_all(struct eval *ev, const struct promql_expr *e, struct promql_
     return ok;
 }
 
-bool promql_run(const struct promql_expr *e, const struct promql_run *run, struct promql_result **out, struct err *err)
+bool promql_run(const struct promql_expr *e, const struct promql_run *run,
+                struct promql_result **out, struct err *err)
 {
     *out = NULL;
     enum promql_type type = promql_expr_type(e);
     if (run->is_range && type != PROMQL_SCALAR && type != PROMQL_VECTOR)
-        return err_set(err, ERR_INVALID, "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
-                       STR_ARG(promql_type_documented(type)));
+        return err_set(
+            err, ERR_INVALID,
+            "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
+            STR_ARG(promql_type_documented(type)));
     struct promql_result *r = MEM_NEW(struct promql_result);
     arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
     struct eval ev = {
@@ -435,7 +472,8 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run, struc
         .features = run->features,
         .delayed = (run->features & PROMQL_DELAYED_NAME_REMOVAL) != 0,
         .lookback = run->lookback_ms > 0 ? run->lookback_ms : PROMQL_LOOKBACK_MS,
-        .subquery_step = run->subquery_step_ms > 0 ? run->subquery_step_ms : PROMQL_SUBQUERY_STEP_MS,
+        .subquery_step =
+            run->subquery_step_ms > 0 ? run->subquery_step_ms : PROMQL_SUBQUERY_STEP_MS,
         .samples_max = run->samples_max ? run->samples_max : PROMQL_SAMPLES_MAX,
         .memory_max = run->memory_max_bytes ? run->memory_max_bytes : PROMQL_MEMORY_MAX,
         .err = err,

@@ -84,16 +84,17 @@ struct eval {
     uint64_t samples_total;
     uint64_t *per_step; /* of query_frame; NULL: not asked for */
     const struct frame *query_frame;
-    struct map cache; /* canonical text -> struct cached, for what the query says twice */
+    struct map cache;          /* canonical text -> struct cached, for what the query says twice */
     const void *keeps_nothing; /* eval_passing(): the `arg` of that emit */
     unsigned polls;
 };
 
 /* ---- failing and limits ---- */
 
-bool eval_fail(struct eval *ev, const char *fmt, ...) PRINTF_LIKE(2, 3); /* an execution error; always false */
-MUST_CHECK bool eval_poll(struct eval *ev);                    /* stopped? memory? */
-MUST_CHECK bool eval_count(struct eval *ev, size_t samples);   /* held from now on */
+bool eval_fail(struct eval *ev, const char *fmt, ...)
+    PRINTF_LIKE(2, 3);                                       /* an execution error; always false */
+MUST_CHECK bool eval_poll(struct eval *ev);                  /* stopped? memory? */
+MUST_CHECK bool eval_count(struct eval *ev, size_t samples); /* held from now on */
 /* Samples that were looked at for step i of f, for the statistics. */
 static inline void eval_looked_at(struct eval *ev, const struct frame *f, size_t i, size_t samples)
 {
@@ -105,7 +106,8 @@ static inline void eval_uncount(struct eval *ev, size_t to)
 {
     ev->samples = to;
 }
-MUST_CHECK void *eval_alloc(struct eval *ev, size_t count, size_t size); /* NULL: failed, the error is set */
+MUST_CHECK void *eval_alloc(struct eval *ev, size_t count,
+                            size_t size); /* NULL: failed, the error is set */
 /* The array v of n elements, with room for one more. NULL: as above. */
 MUST_CHECK void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size);
 bool eval_collision(struct eval *ev); /* the error of E2; always false */
@@ -114,7 +116,8 @@ bool eval_collision(struct eval *ev); /* the error of E2; always false */
 
 void note_warning(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
 void note_info(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, double hi, double diff, int64_t t);
+void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, double hi, double diff,
+                 int64_t t);
 void notes_finish(struct eval *ev, bool warnings, struct str_list *out);
 /* ` for metric name "M"`, empty without a name. */
 struct str note_metric(struct eval *ev, struct str metric);
@@ -133,8 +136,10 @@ void column_clear(struct column *c, size_t n);
 size_t column_cells(const struct column *c, size_t n);
 size_t column_cost(const struct column *c, size_t n); /* samples as the limit counts them */
 struct column *column_keep(struct eval *ev, const struct column *c, size_t n);
-MUST_CHECK bool vector_count(struct eval *ev, size_t n, const struct vector *vec); /* eval_count() of all its columns */
-MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i, const struct float_histogram *h);
+MUST_CHECK bool vector_count(struct eval *ev, size_t n,
+                             const struct vector *vec); /* eval_count() of all its columns */
+MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
+                                     const struct float_histogram *h);
 static inline void column_set(struct column *c, size_t i, double v)
 {
     c->kind[i] = CELL_FLOAT;
@@ -145,14 +150,17 @@ MUST_CHECK bool vector_add(struct eval *ev, struct vector *vec, struct column *c
 MUST_CHECK bool vector_merge(struct eval *ev, size_t n, struct vector *vec);
 struct str labels_bytes(struct eval *ev, struct labels ls); /* a key for maps, in the arena */
 struct str labels_bytes_buf(struct buf *b, struct labels ls);
-struct labels labels_without_name(struct eval *ev, struct labels ls);       /* also __type__, __unit__ */
+struct labels labels_without_name(struct eval *ev, struct labels ls); /* also __type__, __unit__ */
 struct labels labels_drop(struct eval *ev, struct labels ls, struct str name);
-struct labels labels_set(struct eval *ev, struct labels ls, struct str name, struct str value); /* "" removes */
+struct labels labels_set(struct eval *ev, struct labels ls, struct str name,
+                         struct str value); /* "" removes */
 /* What `by`/`on` or `without`/`ignoring` leaves of a label set. `names` sorted is not needed. */
-struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names, bool keep);
+struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
+                             bool keep);
 bool label_is_projected(struct str name, const struct str_list *names, bool keep);
 /* labels_bytes() of it, without making it; in b. */
-struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names, bool keep);
+struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names,
+                                bool keep);
 
 /* Names go: at once, or marked. */
 void column_drop_name(struct eval *ev, struct column *c);
@@ -162,35 +170,47 @@ struct uniqueness {
     struct map seen;
     bool armed;
 };
-MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c, size_t n);
+MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c,
+                                 size_t n);
 void uniqueness_deinit(struct uniqueness *u);
 /* eval_vector() for an emit that drops names, and asks uniqueness_check() of u. */
-MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n, struct uniqueness *u,
+MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f,
+                                    const struct promql_node *n, struct uniqueness *u,
                                     column_emit *emit, void *arg);
 
 /* ---- evaluation (eval.c) ---- */
 
-MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
+MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                            column_emit *emit, void *arg);
 /* For an emit that keeps no column's array of labels: series that go straight to it then take no memory of their own. */
-MUST_CHECK bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out);
-MUST_CHECK bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n, struct vector *out);
-MUST_CHECK bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit, void *arg);
-double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct promql_node *n); /* NULL: failed */
+MUST_CHECK bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                             column_emit *emit, void *arg);
+MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                            double *out);
+MUST_CHECK bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                             struct vector *out);
+MUST_CHECK bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit,
+                            void *arg);
+double *eval_scalar_new(struct eval *ev, const struct frame *f,
+                        const struct promql_node *n); /* NULL: failed */
 /* May the columns of n carry different metric names? */
 bool names_may_differ(const struct promql_node *n);
 
 /* The whole result of a planned tree (result.c). */
-MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f, struct promql_result *r);
+MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root,
+                               const struct frame *f, struct promql_result *r);
 
 /* ---- selectors and windows (selector.c, window.c) ---- */
 
-struct str selector_function(const struct promql_selector *sel); /* the innermost around it, or an aggregation; empty: none */
+struct str selector_function(const struct promql_selector *
+                                 sel); /* the innermost around it, or an aggregation; empty: none */
 /* What a source is told of a selector: what surrounds it, and what of it is read. */
-struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel, int64_t mint, int64_t maxt,
-                                   int64_t range_ms);
-MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *first, int64_t *last);
+struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel,
+                                   int64_t mint, int64_t maxt, int64_t range_ms);
+MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                              column_emit *emit, void *arg);
+void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *first,
+                  int64_t *last);
 static inline int64_t place_time(const struct frame *f, const struct promql_place *p, size_t i)
 {
     return (p->at == AT_TIME ? p->at_ms : frame_time(f, i)) - p->offset.ms;
@@ -199,7 +219,8 @@ static inline int64_t place_time(const struct frame *f, const struct promql_plac
 /* Of a range selector or a subquery. */
 static inline const struct promql_place *range_place(const struct promql_node *n)
 {
-    return n->kind == NODE_SUBQUERY ? &n->u.subquery.place : &n->u.matrix.selector->u.selector.place;
+    return n->kind == NODE_SUBQUERY ? &n->u.subquery.place
+                                    : &n->u.matrix.selector->u.selector.place;
 }
 
 static inline int64_t range_length(const struct promql_node *n)
@@ -221,7 +242,8 @@ struct range_series {
 };
 typedef bool range_visit(void *arg, const struct range_series *s);
 /* Every series of a range selector or subquery, for all steps of f. */
-MUST_CHECK bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n, range_visit *visit, void *arg);
+MUST_CHECK bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                           range_visit *visit, void *arg);
 
 struct window {
     const int64_t *t;
@@ -281,8 +303,8 @@ struct range_function {
      * decline by SIZE_MAX: then eval is called step by step. */
     size_t (*column)(struct range_call *c);
 };
-MUST_CHECK bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
-                                void *arg);
+MUST_CHECK bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                                column_emit *emit, void *arg);
 double *range_scratch(struct range_call *c, size_t n); /* NULL: memory */
 static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
 {
@@ -308,8 +330,8 @@ bool extended_window(const struct window *w, struct window *out);
 
 /* Computes the result of the bare range selector n: *count points, which are the two edges of the
  * range and the samples between them, or none. Fails if the window contains histograms. */
-MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w,
-                                int64_t **t, double **v, size_t *count);
+MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n,
+                                const struct window *w, int64_t **t, double **v, size_t *count);
 
 /* Returns the value of the smoothed instant selector n at at_ms, or CELL_NONE. `metric` is the name
  * that warnings use. */
@@ -364,10 +386,13 @@ struct histogram_total { /* sum or avg of histograms */
     bool running;
     bool seen_reset, seen_no_reset, failed, reconciled;
 };
-void histogram_total_add(struct eval *ev, struct histogram_total *t, const struct float_histogram *h, bool avg);
-const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t, bool avg);
+void histogram_total_add(struct eval *ev, struct histogram_total *t,
+                         const struct float_histogram *h, bool avg);
+const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
+                                                    bool avg);
 struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h);
-const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h, double at, bool upper);
+const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
+                                             double at, bool upper);
 
 /* Returns the share, from 0 to 1, of a bucket's observations that is estimated to lie below v. The
  * value v must be inside the bucket. The scale is logarithmic unless `linear` is set. */
@@ -386,7 +411,8 @@ struct classic_repair {
 };
 
 /* Estimates the q-quantile. Makes the counts in b monotonic, and reports that in *repair. */
-double classic_quantile(double q, struct classic_bucket *b, size_t n, struct classic_repair *repair);
+double classic_quantile(double q, struct classic_bucket *b, size_t n,
+                        struct classic_repair *repair);
 
 /* Estimates the fraction of all observations that lies between lower and upper. */
 double classic_fraction(double lower, double upper, const struct classic_bucket *b, size_t n);
@@ -403,16 +429,22 @@ double native_variance(const struct float_histogram *h);
 
 /* ---- nodes by kind ---- */
 
-MUST_CHECK bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-MUST_CHECK bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-MUST_CHECK bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-MUST_CHECK bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
+MUST_CHECK bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                               column_emit *emit, void *arg);
+MUST_CHECK bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                              column_emit *emit, void *arg);
+MUST_CHECK bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                            column_emit *emit, void *arg);
+MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                              column_emit *emit, void *arg);
+MUST_CHECK bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                          column_emit *emit, void *arg);
 /* One element against another; kind NONE: the two do not go together. *keep: a filter comparison holds. */
-void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r, struct point *out,
-                   bool *keep);
+void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l,
+                   const struct point *r, struct point *out, bool *keep);
 #define VECTOR_FN(name)                                                                            \
-    bool name(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+    bool name(struct eval *ev, const struct frame *f, const struct promql_node *n,                 \
+              column_emit *emit, void *arg)
 VECTOR_FN(fn_math);
 VECTOR_FN(fn_absent);
 VECTOR_FN(fn_absent_over_time);
@@ -435,7 +467,8 @@ VECTOR_FN(fn_histogram_quantile);
 VECTOR_FN(fn_histogram_quantiles);
 VECTOR_FN(fn_histogram_fraction);
 #undef VECTOR_FN
-#define SCALAR_FN(name) bool name(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+#define SCALAR_FN(name)                                                                            \
+    bool name(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
 SCALAR_FN(fn_scalar);
 SCALAR_FN(fn_time);
 SCALAR_FN(fn_pi);
@@ -455,8 +488,10 @@ struct str string_arg(const struct promql_node *call, size_t i);
 /* A private copy of the tree with durations, @ and step() resolved and invariant parts marked. NULL: failed. */
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root);
 /* Times that the tree reads. False: it reads nothing. */
-bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt);
+bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
+                 int64_t *maxt);
 /* Where a subquery's inner expression is evaluated for the steps of f. */
-void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n, struct frame *out);
+void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
+                    struct frame *out);
 
 #endif

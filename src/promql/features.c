@@ -28,9 +28,11 @@ static const struct {
 void promql_list_features(unsigned features, promql_feature_visit *visit, void *arg)
 {
     for (size_t i = 0; i < ARRAY_LEN(keywords); i++)
-        visit(arg, "promql", str_c(keywords[i].word), (features & keywords[i].needs) == keywords[i].needs);
+        visit(arg, "promql", str_c(keywords[i].word),
+              (features & keywords[i].needs) == keywords[i].needs);
     for (size_t i = 0; i < ARRAY_LEN(operators); i++)
-        visit(arg, "promql_operators", str_c(operators[i].word), (features & operators[i].needs) == operators[i].needs);
+        visit(arg, "promql_operators", str_c(operators[i].word),
+              (features & operators[i].needs) == operators[i].needs);
     size_t count;
     const struct promql_function *functions = promql_functions(&count);
     for (size_t i = 0; i < count; i++)

@@ -19,15 +19,17 @@ struct promql_function {
     enum promql_type returns;
     enum promql_type args[FUNCTION_ARGS_MAX];
     size_t args_count;
-    int variadic;       /* 0: exactly these; n > 0: the last n may be missing (n == 1: or only the last); -1: the last repeats, or is missing */
+    int variadic; /* 0: exactly these; n > 0: the last n may be missing (n == 1: or only the last); -1: the last repeats, or is missing */
     bool experimental;
     bool keeps_name;
-    bool at_unsafe;     /* depends on the evaluation time even if its selectors are pinned */
+    bool at_unsafe; /* depends on the evaluation time even if its selectors are pinned */
 
-    double (*math)(double);                       /* element by element over floats */
-    const struct range_function *range;           /* over windows */
-    bool (*vector)(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-    bool (*scalar)(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out);
+    double (*math)(double);             /* element by element over floats */
+    const struct range_function *range; /* over windows */
+    bool (*vector)(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   column_emit *emit, void *arg);
+    bool (*scalar)(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   double *out);
 };
 const struct promql_function *promql_function_find(struct str name); /* NULL: unknown */
 const struct promql_function *promql_functions(size_t *count);       /* all, by name */

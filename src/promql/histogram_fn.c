@@ -171,7 +171,7 @@ static void clip_to_populated_side(const struct float_histogram *h, struct histo
 struct bucket_cursor {
     struct histogram_walk walk;
     struct histogram_bucket bucket; /* the current bucket; after the end, the last one */
-    double passed; /* the observations in the buckets before the current one */
+    double passed;                  /* the observations in the buckets before the current one */
     bool ended;
 };
 

@@ -22,7 +22,8 @@ static bool any_infinite(const struct float_histogram *h)
     return inf;
 }
 
-void histogram_total_add(struct eval *ev, struct histogram_total *t, const struct float_histogram *h, bool avg)
+void histogram_total_add(struct eval *ev, struct histogram_total *t,
+                         const struct float_histogram *h, bool avg)
 {
     if (t->failed)
         return;
@@ -69,7 +70,8 @@ void histogram_total_add(struct eval *ev, struct histogram_total *t, const struc
     t->reconciled |= notes.bounds_reconciled;
 }
 
-const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t, bool avg)
+const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
+                                                    bool avg)
 {
     ASSERT(t->n > 0);
     if (avg && !t->running && t->n > 1) {
@@ -133,7 +135,8 @@ static double whole_midpoint(const struct float_histogram *h, const struct histo
     return b->upper < 0 ? -sqrt(b->lower * b->upper) : sqrt(b->lower * b->upper);
 }
 
-static struct kept cut(const struct float_histogram *h, const struct histogram_bucket *b, double v, bool upper)
+static struct kept cut(const struct float_histogram *h, const struct histogram_bucket *b, double v,
+                       bool upper)
 {
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom && isinf(b->lower) && isinf(b->upper))
@@ -157,7 +160,8 @@ static bool populated(const struct float_side *s)
     return false;
 }
 
-const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h, double at, bool upper)
+const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
+                                             double at, bool upper)
 {
     struct float_histogram *out = histogram_clone(ev, h);
     struct histogram_walk w;

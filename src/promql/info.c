@@ -52,7 +52,9 @@ static bool split_matchers(struct info_call *z, struct regex **implied)
         z->names[z->names_count++] = ms->v[i];
     }
     if (z->names_count == 0) {
-        z->names[z->names_count++] = (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = STR("target_info") };
+        z->names[z->names_count++] = (struct matcher){ .op = MATCH_EQ,
+                                                       .name = STR("__name__"),
+                                                       .value = STR("target_info") };
     } else if (!positive) {
         struct matcher m = { .op = MATCH_RE, .name = STR("__name__"), .value = STR(".+_info") };
         struct err err = { 0 };
@@ -77,7 +79,8 @@ static void find_place(const struct promql_node *n, int64_t offset, struct first
         out->found = true;
         out->place.at = n->u.selector.place.at;
         out->place.at_ms = n->u.selector.place.at_ms;
-        out->place.offset.ms = n->u.selector.place.offset.ms + (n->u.selector.place.at == AT_TIME ? 0 : offset);
+        out->place.offset.ms =
+            n->u.selector.place.offset.ms + (n->u.selector.place.at == AT_TIME ? 0 : offset);
         return;
     }
     if (n->kind == NODE_SUBQUERY) {
@@ -117,7 +120,8 @@ static bool info_take(void *arg, struct column *c)
     struct eval *ev = z->ev;
     for (size_t i = 0; i < z->f->n; i++)
         if (c->kind[i] == CELL_HISTOGRAM)
-            return eval_fail(ev, "this should be an info metric, with float samples: %s", note_labels(ev, c->labels));
+            return eval_fail(ev, "this should be an info metric, with float samples: %s",
+                             note_labels(ev, c->labels));
     if (!(z->infos = eval_grow(ev, z->infos, z->infos_count, &z->infos_capacity, sizeof *z->infos)))
         return false;
     struct info_series *s = &z->infos[z->infos_count++];
@@ -141,7 +145,8 @@ static bool info_take_times(void *arg, struct column *c)
     return t->z->infos[t->at].times != NULL;
 }
 
-static bool identity_pattern(struct info_call *z, struct str name, struct matcher *m, struct regex **re, bool *constrained)
+static bool identity_pattern(struct info_call *z, struct str name, struct matcher *m,
+                             struct regex **re, bool *constrained)
 {
     struct buf b = { 0 };
     struct map seen = { 0 };
@@ -162,7 +167,9 @@ static bool identity_pattern(struct info_call *z, struct str name, struct matche
     *constrained = any;
     if (any) {
         struct err err = { 0 };
-        *m = (struct matcher){ .op = MATCH_RE, .name = name, .value = arena_str(z->ev->a, buf_view(&b)) };
+        *m = (struct matcher){ .op = MATCH_RE,
+                               .name = name,
+                               .value = arena_str(z->ev->a, buf_view(&b)) };
         m->re = *re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, &err);
         ok = m->re || eval_fail(z->ev, "%s", err.text);
     }
@@ -174,8 +181,11 @@ static bool identity_pattern(struct info_call *z, struct str name, struct matche
 static bool select_infos(struct info_call *z, struct regex **res)
 {
     struct eval *ev = z->ev;
-    struct promql_node sel = { .kind = NODE_SELECTOR, .type = PROMQL_VECTOR, .start = z->node->start };
-    struct matcher *v = arena_alloc_array(ev->a, z->names_count + z->data_count + IDENTITY_COUNT, sizeof *v);
+    struct promql_node sel = { .kind = NODE_SELECTOR,
+                               .type = PROMQL_VECTOR,
+                               .start = z->node->start };
+    struct matcher *v =
+        arena_alloc_array(ev->a, z->names_count + z->data_count + IDENTITY_COUNT, sizeof *v);
     size_t n = z->names_count + z->data_count;
     memcpy(v, z->names, z->names_count * sizeof *v);
     memcpy(v + z->names_count, z->data, z->data_count * sizeof *v);
@@ -194,15 +204,18 @@ static bool select_infos(struct info_call *z, struct regex **res)
     return eval_vector(ev, z->f, &sel, info_take_times, &t);
 }
 
-static bool duplicate_info(struct info_call *z, const struct info_series *a, const struct info_series *b, size_t i)
+static bool duplicate_info(struct info_call *z, const struct info_series *a,
+                           const struct info_series *b, size_t i)
 {
     long long t = (long long)(a->times->v[i] * 1000);
-    return eval_fail(z->ev, "found duplicate series for info metric: existing %s @ %lld, new %s @ %lld",
+    return eval_fail(z->ev,
+                     "found duplicate series for info metric: existing %s @ %lld, new %s @ %lld",
                      note_labels(z->ev, a->labels), t, note_labels(z->ev, b->labels), t);
 }
 
 /* Labels of the info series of one name that fits the series at a step. */
-static bool add_info(struct info_call *z, const struct info_series *s, struct labels base, struct labels *ls)
+static bool add_info(struct info_call *z, const struct info_series *s, struct labels base,
+                     struct labels *ls)
 {
     for (size_t i = 0; i < s->labels.n; i++) {
         const struct label *l = &s->labels.v[i];
@@ -219,8 +232,8 @@ static bool add_info(struct info_call *z, const struct info_series *s, struct la
     return true;
 }
 
-static bool join_step(struct info_call *z, const size_t *candidates, size_t count, struct labels base, size_t i,
-                      struct labels *ls, bool *matched)
+static bool join_step(struct info_call *z, const size_t *candidates, size_t count,
+                      struct labels base, size_t i, struct labels *ls, bool *matched)
 {
     *ls = base;
     *matched = false;
@@ -288,12 +301,14 @@ static bool join_series(struct info_call *z, struct column *c)
     return true;
 }
 
-bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
+             void *arg)
 {
     struct info_call z = { .ev = ev, .f = f, .node = n };
     struct regex *res[IDENTITY_COUNT + 1] = { NULL };
     size_t before = ev->samples;
-    bool ok = split_matchers(&z, &res[IDENTITY_COUNT]) && eval_collect(ev, f, n->u.call.args[0], &z.in);
+    bool ok =
+        split_matchers(&z, &res[IDENTITY_COUNT]) && eval_collect(ev, f, n->u.call.args[0], &z.in);
     bool identified = false;
     for (size_t k = 0; ok && k < z.in.n; k++)
         for (size_t i = 0; i < IDENTITY_COUNT; i++)
@@ -308,5 +323,6 @@ bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n
     for (size_t i = 0; i < ARRAY_LEN(res); i++)
         regex_release(res[i]);
     eval_uncount(ev, before);
-    return ok && vector_count(ev, f->n, &z.out) && vector_merge(ev, f->n, &z.out) && emit_vector(ev, f->n, &z.out, emit, arg);
+    return ok && vector_count(ev, f->n, &z.out) && vector_merge(ev, f->n, &z.out) &&
+           emit_vector(ev, f->n, &z.out, emit, arg);
 }

@@ -26,7 +26,8 @@ static bool relabel_keep(struct relabeling *r, struct column *c, const struct bu
     struct eval *ev = r->ev;
     struct str value = buf_view(text);
     if (text->overflow)
-        return err_set(ev->err, ERR_LIMIT, "a label value needs more than %zu bytes", VALUE_BYTES_MAX);
+        return err_set(ev->err, ERR_LIMIT, "a label value needs more than %zu bytes",
+                       VALUE_BYTES_MAX);
     if (!eval_poll(ev))
         return false;
     c->labels = labels_set(ev, c->labels, r->dst, arena_str(ev->a, value));
@@ -44,8 +45,10 @@ static bool replace_one(void *arg, struct column *c)
     struct str value = labels_get(c->labels, r->src);
     count = count > GROUPS_MAX ? GROUPS_MAX : count;
     if (regex_steps(r->re, value.n) > REGEX_STEPS_MAX)
-        return err_set(r->ev->err, ERR_LIMIT,
-                       "a label value of %zu bytes is too long for the regular expression of label_replace()", value.n);
+        return err_set(
+            r->ev->err, ERR_LIMIT,
+            "a label value of %zu bytes is too long for the regular expression of label_replace()",
+            value.n);
     if (!regex_find(r->re, value, 0, groups, count))
         return vector_add(r->ev, &r->out, column_keep(r->ev, c, r->n));
     struct buf b = { .limit_bytes = VALUE_BYTES_MAX };
@@ -70,32 +73,43 @@ static bool join_one(void *arg, struct column *c)
     return ok;
 }
 
-static bool relabel_run(struct relabeling *r, const struct frame *f, const struct promql_node *operand, column_emit *one,
-                        column_emit *emit, void *arg)
+static bool relabel_run(struct relabeling *r, const struct frame *f,
+                        const struct promql_node *operand, column_emit *one, column_emit *emit,
+                        void *arg)
 {
     return eval_vector(r->ev, f, operand, one, r) && vector_merge(r->ev, f->n, &r->out) &&
            emit_vector(r->ev, f->n, &r->out, emit, arg);
 }
 
-bool fn_label_replace(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_label_replace(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                      column_emit *emit, void *arg)
 {
-    struct relabeling r = { .ev = ev, .n = f->n, .dst = string_arg(n, 1), .replacement = string_arg(n, 2), .src = string_arg(n, 3),
+    struct relabeling r = { .ev = ev,
+                            .n = f->n,
+                            .dst = string_arg(n, 1),
+                            .replacement = string_arg(n, 2),
+                            .src = string_arg(n, 3),
                             .re = n->u.call.re };
     if (!r.re)
-        return eval_fail(ev, "invalid regular expression in label_replace(): %.*s", STR_ARG(string_arg(n, 4)));
+        return eval_fail(ev, "invalid regular expression in label_replace(): %.*s",
+                         STR_ARG(string_arg(n, 4)));
     if (!label_name_is_utf8(r.dst))
-        return eval_fail(ev, "invalid destination label name in label_replace(): %.*s", STR_ARG(r.dst));
+        return eval_fail(ev, "invalid destination label name in label_replace(): %.*s",
+                         STR_ARG(r.dst));
     return relabel_run(&r, f, n->u.call.args[0], replace_one, emit, arg);
 }
 
-bool fn_label_join(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_label_join(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   column_emit *emit, void *arg)
 {
     struct relabeling r = { .ev = ev, .n = f->n, .dst = string_arg(n, 1), .call = n };
     for (size_t i = 3; i < n->u.call.args_count; i++)
         if (!label_name_is_utf8(string_arg(n, i)))
-            return eval_fail(ev, "invalid source label name in label_join(): %.*s", STR_ARG(string_arg(n, i)));
+            return eval_fail(ev, "invalid source label name in label_join(): %.*s",
+                             STR_ARG(string_arg(n, i)));
     if (!label_name_is_utf8(r.dst))
-        return eval_fail(ev, "invalid destination label name in label_join(): %.*s", STR_ARG(r.dst));
+        return eval_fail(ev, "invalid destination label name in label_join(): %.*s",
+                         STR_ARG(r.dst));
     return relabel_run(&r, f, n->u.call.args[0], join_one, emit, arg);
 }
 
@@ -151,7 +165,8 @@ static int natural_cmp(struct str a, struct str b)
 static int by_label(const void *a, const void *b, void *arg)
 {
     const struct sorting *s = arg;
-    struct labels x = (*(struct column *const *)a)->labels, y = (*(struct column *const *)b)->labels;
+    struct labels x = (*(struct column *const *)a)->labels,
+                  y = (*(struct column *const *)b)->labels;
     int order = 0;
     for (size_t i = 1; i < s->call->u.call.args_count && !order; i++) {
         struct str name = string_arg(s->call, i);
@@ -171,7 +186,8 @@ static bool stable_sort(struct eval *ev, struct column **v, struct column **scra
         for (size_t lo = 0; lo < n; lo += 2 * width) {
             if (!eval_poll(ev))
                 return false;
-            size_t mid = lo + width < n ? lo + width : n, hi = lo + 2 * width < n ? lo + 2 * width : n;
+            size_t mid = lo + width < n ? lo + width : n,
+                   hi = lo + 2 * width < n ? lo + 2 * width : n;
             for (size_t i = lo, k = mid, at = lo; at < hi; at++)
                 scratch[at] = k >= hi || (i < mid && cmp(&v[i], &v[k], arg) <= 0) ? v[i++] : v[k++];
         }
@@ -181,14 +197,18 @@ static bool stable_sort(struct eval *ev, struct column **v, struct column **scra
 }
 
 static bool sort_run(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                     int (*cmp)(const void *, const void *, void *), bool floats_only, column_emit *emit, void *arg)
+                     int (*cmp)(const void *, const void *, void *), bool floats_only,
+                     column_emit *emit, void *arg)
 {
-    struct sorting s = { .call = n, .descending = str_ends(str_c(n->u.call.fn->name), STR("_desc")) };
+    struct sorting s = { .call = n,
+                         .descending = str_ends(str_c(n->u.call.fn->name), STR("_desc")) };
     struct vector vec = { 0 };
     if (!eval_collect(ev, f, n->u.call.args[0], &vec))
         return false;
     if (f->n > 1 || (f == ev->query_frame && ev->run->start_ms != ev->run->end_ms))
-        note_warning(ev, n->start, "sort is ineffective for range queries since results are always ordered by labels");
+        note_warning(
+            ev, n->start,
+            "sort is ineffective for range queries since results are always ordered by labels");
     size_t kept = 0;
     for (size_t k = 0; k < vec.n; k++) {
         struct column *c = vec.v[k];
@@ -206,11 +226,13 @@ static bool sort_run(struct eval *ev, const struct frame *f, const struct promql
     }
     return emit_vector(ev, f->n, &vec, emit, arg);
 }
-bool fn_sort(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_sort(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
+             void *arg)
 {
     return sort_run(ev, f, n, by_value, true, emit, arg);
 }
-bool fn_sort_by_label(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_sort_by_label(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                      column_emit *emit, void *arg)
 {
     return sort_run(ev, f, n, by_label, false, emit, arg);
 }

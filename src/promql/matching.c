@@ -37,14 +37,17 @@ static struct str signature(struct matching *z, struct labels ls)
     return labels_project_bytes(&z->key, ls, &z->m->labels, z->m->on);
 }
 
-static bool duplicate_one(struct matching *z, struct labels sig, struct labels before, struct labels now)
+static bool duplicate_one(struct matching *z, struct labels sig, struct labels before,
+                          struct labels now)
 {
     const char *a = note_labels(z->ev, before), *b = note_labels(z->ev, now);
     const bool in_order = strcmp(a, b) <= 0; /* as upstream: the same words from run to run */
     return eval_fail(z->ev,
-                     "found duplicate series for the match group %s on the %s hand-side of the operation: [%s, %s];many-to-many "
+                     "found duplicate series for the match group %s on the %s hand-side of the "
+                     "operation: [%s, %s];many-to-many "
                      "matching not allowed: matching labels must be unique on one side",
-                     note_labels(z->ev, sig), z->swapped ? "left" : "right", in_order ? a : b, in_order ? b : a);
+                     note_labels(z->ev, sig), z->swapped ? "left" : "right", in_order ? a : b,
+                     in_order ? b : a);
 }
 
 static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)
@@ -119,7 +122,8 @@ static bool unique_result(struct matching *z, struct entry *e, size_t i, struct 
 {
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (e->matched[i])
-            return eval_fail(z->ev, "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)");
+            return eval_fail(z->ev, "multiple matches for labels: many-to-one matching must be "
+                                    "explicit (group_left/group_right)");
         e->matched[i] = 1;
         return true;
     }
@@ -132,7 +136,8 @@ static bool unique_result(struct matching *z, struct entry *e, size_t i, struct 
         map_put(&e->results, arena_str(z->ev->a, key), cells);
     }
     if (cells[i])
-        return eval_fail(z->ev, "multiple matches for labels: grouping labels must ensure unique matches");
+        return eval_fail(z->ev,
+                         "multiple matches for labels: grouping labels must ensure unique matches");
     cells[i] = 1;
     return true;
 }
@@ -143,8 +148,8 @@ static struct point cell_of(const struct column *c, size_t i)
 }
 
 /* One result cell into `out`. */
-static bool combine(struct matching *z, size_t i, const struct point *many, const struct point *one, struct column *out,
-                    size_t *cells, bool *valid)
+static bool combine(struct matching *z, size_t i, const struct point *many, const struct point *one,
+                    struct column *out, size_t *cells, bool *valid)
 {
     const struct promql_node *n = z->node;
     const struct point *l = z->swapped ? one : many, *r = z->swapped ? many : one;
@@ -284,7 +289,8 @@ static bool match_all(struct matching *z)
     return !z->m->fill_left || unmatched_ones(z);
 }
 
-bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   column_emit *emit, void *arg)
 {
     struct matching z = { .ev = ev, .f = f, .node = n, .m = &n->u.binary.matching };
     z.swapped = z.m->card == CARD_ONE_TO_MANY;
@@ -345,7 +351,8 @@ static void filter(struct matching *z, struct vector *v, const struct map *prese
     v->n = kept;
 }
 
-bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+               column_emit *emit, void *arg)
 {
     struct matching z = { .ev = ev, .f = f, .node = n, .m = &n->u.binary.matching };
     enum promql_op op = n->u.binary.op;

@@ -8,24 +8,38 @@
 double math_op(enum promql_op op, double l, double r)
 {
     switch (op) {
-    case OP_ADD: return l + r;
-    case OP_SUB: return l - r;
-    case OP_MUL: return l * r;
-    case OP_DIV: return l / r;
-    case OP_MOD: return fmod(l, r);
-    case OP_POW: return pow(l, r);
-    case OP_ATAN2: return atan2(l, r);
-    case OP_EQ: return l == r;
-    case OP_NE: return l != r;
-    case OP_LT: return l < r;
-    case OP_LE: return l <= r;
-    case OP_GT: return l > r;
-    case OP_GE: return l >= r;
+    case OP_ADD:
+        return l + r;
+    case OP_SUB:
+        return l - r;
+    case OP_MUL:
+        return l * r;
+    case OP_DIV:
+        return l / r;
+    case OP_MOD:
+        return fmod(l, r);
+    case OP_POW:
+        return pow(l, r);
+    case OP_ATAN2:
+        return atan2(l, r);
+    case OP_EQ:
+        return l == r;
+    case OP_NE:
+        return l != r;
+    case OP_LT:
+        return l < r;
+    case OP_LE:
+        return l <= r;
+    case OP_GT:
+        return l > r;
+    case OP_GE:
+        return l >= r;
     case OP_TRIM_UPPER:
     case OP_TRIM_LOWER:
     case OP_AND:
     case OP_OR:
-    case OP_UNLESS: break;
+    case OP_UNLESS:
+        break;
     }
     return F64_NAN;
 }

@@ -22,7 +22,8 @@ static struct note *note_get(struct eval *ev, struct str gist)
     return n;
 }
 
-static void PRINTF_LIKE(4, 0) note_add(struct eval *ev, bool is_warning, uint32_t at, const char *fmt, va_list ap)
+static void PRINTF_LIKE(4, 0)
+    note_add(struct eval *ev, bool is_warning, uint32_t at, const char *fmt, va_list ap)
 {
     struct buf b = { 0 };
     buf_vprintf(&b, fmt, ap);
@@ -50,7 +51,8 @@ void note_info(struct eval *ev, uint32_t at, const char *fmt, ...)
     va_end(ap);
 }
 
-void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, double hi, double diff, int64_t t)
+void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, double hi, double diff,
+                 int64_t t)
 {
     struct buf b = { 0 };
     buf_printf(&b, "forced monotonicity %.*s", STR_ARG(metric));
@@ -77,7 +79,9 @@ void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, dou
 
 struct str metric_name(struct labels ls)
 {
-    if (ls.n && str_eq(ls.v[0].name, STR("__name__"))) /* where it nearly always is; this is compared without a call */
+    if (ls.n &&
+        str_eq(ls.v[0].name,
+               STR("__name__"))) /* where it nearly always is; this is compared without a call */
         return ls.v[0].value;
     return labels_get(ls, STR("__name__"));
 }
@@ -105,8 +109,10 @@ static struct str final_text(struct eval *ev, const struct note *n)
     struct buf b = { 0 };
     buf_c(&b, n->is_warning ? "PromQL warning: " : "PromQL info: ");
     if (n->forced) {
-        buf_c(&b, "input to histogram_quantile needed to be fixed for monotonicity (see "
-                  "https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)");
+        buf_c(
+            &b,
+            "input to histogram_quantile needed to be fixed for monotonicity (see "
+            "https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)");
         buf_str(&b, note_metric(ev, n->metric));
         buf_c(&b, ", from buckets ");
         num_write_f64(&b, n->bucket_min, 'g', -1);
@@ -149,18 +155,22 @@ const char *note_labels(struct eval *ev, struct labels ls)
 
 void note_mixed_types(struct eval *ev, uint32_t at, struct str metric)
 {
-    note_warning(ev, at, "encountered a mix of histograms and floats%.*s", STR_ARG(note_metric(ev, metric)));
+    note_warning(ev, at, "encountered a mix of histograms and floats%.*s",
+                 STR_ARG(note_metric(ev, metric)));
 }
 
 void note_mixed_schemas(struct eval *ev, uint32_t at, struct str metric)
 {
-    note_warning(ev, at, "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
-                 STR_ARG(note_metric(ev, metric)));
+    note_warning(
+        ev, at,
+        "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
+        STR_ARG(note_metric(ev, metric)));
 }
 
 void note_bad_quantile(struct eval *ev, uint32_t at, double q)
 {
     char text[NUM_F64_MAX];
     if (!(q >= 0 && q <= 1))
-        note_warning(ev, at, "quantile value should be between 0 and 1, got %.*s", (int)num_format_f64(text, q), text);
+        note_warning(ev, at, "quantile value should be between 0 and 1, got %.*s",
+                     (int)num_format_f64(text, q), text);
 }

@@ -13,7 +13,8 @@ static bool give(struct point *out, double v)
 static bool floats_only(struct range_call *c, const struct window *w)
 {
     if (w->n && w->hn)
-        note_info(c->ev, range_arg_at(c, 0), "ignored histograms in a range containing both floats and histograms%.*s",
+        note_info(c->ev, range_arg_at(c, 0),
+                  "ignored histograms in a range containing both floats and histograms%.*s",
                   STR_ARG(note_metric(c->ev, c->metric)));
     return w->n > 0;
 }
@@ -27,7 +28,8 @@ static bool mixed(struct range_call *c, const struct window *w)
 
 /* ---- sums ---- */
 
-static bool histogram_over(struct range_call *c, const struct window *w, bool avg, struct point *out)
+static bool histogram_over(struct range_call *c, const struct window *w, bool avg,
+                           struct point *out)
 {
     struct histogram_total t = { 0 };
     uint32_t at = range_arg_at(c, 0);
@@ -81,14 +83,16 @@ static bool present_eval(struct range_call *c, const struct window *w, struct po
 
 /* ---- extremes, first and last ---- */
 
-static bool extreme(struct range_call *c, const struct window *w, bool want_max, bool want_time, struct point *out)
+static bool extreme(struct range_call *c, const struct window *w, bool want_max, bool want_time,
+                    struct point *out)
 {
     if (!floats_only(c, w))
         return true;
     size_t best = 0;
     for (size_t i = 1; i < w->n; i++) {
         double v = w->v[i], b = w->v[best];
-        if (want_time ? (want_max ? v >= b : v <= b) || isnan(b) : (want_max ? v > b : v < b) || isnan(b))
+        if (want_time ? (want_max ? v >= b : v <= b) || isnan(b)
+                      : (want_max ? v > b : v < b) || isnan(b))
             best = i;
     }
     return give(out, want_time ? (double)w->t[best] / 1000 : w->v[best]);
@@ -203,7 +207,8 @@ static bool ts_first_eval(struct range_call *c, const struct window *w, struct p
 static bool ts_last_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     (void)c;
-    int64_t t = !w->hn || (w->n && w->t[w->n - 1] > w->ht[w->hn - 1]) ? w->t[w->n - 1] : w->ht[w->hn - 1];
+    int64_t t =
+        !w->hn || (w->n && w->t[w->n - 1] > w->ht[w->hn - 1]) ? w->t[w->n - 1] : w->ht[w->hn - 1];
     return give(out, (double)t / 1000);
 }
 
@@ -274,7 +279,8 @@ static bool mad_eval(struct range_call *c, const struct window *w, struct point 
 /* ---- transitions ---- */
 
 /* Walks floats and histograms in time; calls the pairs. */
-static bool transitions(struct range_call *c, const struct window *whole, bool resets, struct point *out)
+static bool transitions(struct range_call *c, const struct window *whole, bool resets,
+                        struct point *out)
 {
     struct window cut;
     const struct window *w = whole;
@@ -293,14 +299,16 @@ static bool transitions(struct range_call *c, const struct window *whole, bool r
         } else if (prev == CELL_FLOAT) {
             double v = w->v[i], p = w->v[i - 1];
             if (resets)
-                count += v < p || (use_starts && w->st && start_time_reset(w->t[i - 1], w->st[i - 1], w->t[i], w->st[i]));
+                count += v < p || (use_starts && w->st &&
+                                   start_time_reset(w->t[i - 1], w->st[i - 1], w->t[i], w->st[i]));
             else
                 count += v != p && !(isnan(v) && isnan(p));
         } else if (prev == CELL_HISTOGRAM) {
             const struct float_histogram *h = w->h[k], *p = w->h[k - 1];
             if (resets)
                 count += float_histogram_is_reset(c->ev->a, h, p) ||
-                         (use_starts && w->hst && start_time_reset(w->ht[k - 1], w->hst[k - 1], w->ht[k], w->hst[k]));
+                         (use_starts && w->hst &&
+                          start_time_reset(w->ht[k - 1], w->hst[k - 1], w->ht[k], w->hst[k]));
             else
                 count += !float_histogram_eq(h, p);
         }
@@ -372,7 +380,8 @@ static bool predict_eval(struct range_call *c, const struct window *w, struct po
 static bool check_factor(struct eval *ev, const char *name, const char *symbol, double factor)
 {
     if (factor <= 0 || factor >= 1)
-        return eval_fail(ev, "invalid %s factor. Expected: 0 < %s < 1, got: %f", name, symbol, factor);
+        return eval_fail(ev, "invalid %s factor. Expected: 0 < %s < 1, got: %f", name, symbol,
+                         factor);
     return true;
 }
 
@@ -394,13 +403,24 @@ static bool smoothing_eval(struct range_call *c, const struct window *w, struct 
     return give(out, level);
 }
 
-const struct range_function range_sum = { sum_eval, NULL, NULL }, range_avg = { avg_eval, NULL, NULL }, range_count = { count_eval, NULL, count_all },
-                            range_present = { present_eval, NULL, NULL }, range_min = { min_eval, NULL, min_all },
-                            range_max = { max_eval, NULL, max_all }, range_ts_min = { ts_min_eval, NULL, NULL },
-                            range_ts_max = { ts_max_eval, NULL, NULL }, range_first = { first_eval, NULL, NULL },
-                            range_last = { last_eval, NULL, last_all }, range_ts_first = { ts_first_eval, NULL, NULL },
-                            range_ts_last = { ts_last_eval, NULL, NULL }, range_stddev = { stddev_eval, NULL, NULL },
-                            range_stdvar = { stdvar_eval, NULL, NULL }, range_quantile = { quantile_eval, NULL, NULL },
-                            range_mad = { mad_eval, NULL, NULL }, range_changes = { changes_eval, NULL, NULL },
-                            range_resets = { resets_eval, NULL, NULL }, range_deriv = { deriv_eval, NULL, NULL },
-                            range_predict = { predict_eval, NULL, NULL }, range_smoothing = { smoothing_eval, NULL, NULL };
+const struct range_function range_sum = { sum_eval, NULL, NULL },
+                            range_avg = { avg_eval, NULL, NULL },
+                            range_count = { count_eval, NULL, count_all },
+                            range_present = { present_eval, NULL, NULL },
+                            range_min = { min_eval, NULL, min_all },
+                            range_max = { max_eval, NULL, max_all },
+                            range_ts_min = { ts_min_eval, NULL, NULL },
+                            range_ts_max = { ts_max_eval, NULL, NULL },
+                            range_first = { first_eval, NULL, NULL },
+                            range_last = { last_eval, NULL, last_all },
+                            range_ts_first = { ts_first_eval, NULL, NULL },
+                            range_ts_last = { ts_last_eval, NULL, NULL },
+                            range_stddev = { stddev_eval, NULL, NULL },
+                            range_stdvar = { stdvar_eval, NULL, NULL },
+                            range_quantile = { quantile_eval, NULL, NULL },
+                            range_mad = { mad_eval, NULL, NULL },
+                            range_changes = { changes_eval, NULL, NULL },
+                            range_resets = { resets_eval, NULL, NULL },
+                            range_deriv = { deriv_eval, NULL, NULL },
+                            range_predict = { predict_eval, NULL, NULL },
+                            range_smoothing = { smoothing_eval, NULL, NULL };

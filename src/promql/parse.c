@@ -32,13 +32,15 @@ void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...)
     if (p->e->text.n == 0)
         err_set(p->err, ERR_INVALID, "unknown position: parse error: %s", message);
     else
-        err_set_at(p->err, ERR_INVALID, line, column, "%u:%u: parse error: %s", line, column, message);
+        err_set_at(p->err, ERR_INVALID, line, column, "%u:%u: parse error: %s", line, column,
+                   message);
     return NULL;
 }
 
 void *parse_too_deep(struct parser *p, uint32_t at)
 {
-    return parse_fail(p, at, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
+    return parse_fail(p, at, "expression is nested too deeply, more than %d levels",
+                      PROMQL_DEPTH_MAX);
 }
 
 void *parse_unexpected(struct parser *p, const char *context, const char *expected)
@@ -46,16 +48,19 @@ void *parse_unexpected(struct parser *p, const char *context, const char *expect
     const struct token *t = parse_peek(p);
     if (t->kind == T_ERROR)
         return parse_fail(p, t->start, "%.*s", STR_ARG(t->text));
-    return parse_fail(p, t->start, "unexpected %.*s%s%s%s%s", STR_ARG(promql_token_desc(p->a, t)), context ? " in " : "",
-                      context ? context : "", expected ? ", expected " : "", expected ? expected : "");
+    return parse_fail(p, t->start, "unexpected %.*s%s%s%s%s", STR_ARG(promql_token_desc(p->a, t)),
+                      context ? " in " : "", context ? context : "", expected ? ", expected " : "",
+                      expected ? expected : "");
 }
 
 /* ---- nodes ---- */
 
-struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type, uint32_t start)
+struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type,
+                               uint32_t start)
 {
     if (++p->nodes > PROMQL_NODES_MAX)
-        return parse_fail(p, start, "expression has too many parts, more than %d", PROMQL_NODES_MAX);
+        return parse_fail(p, start, "expression has too many parts, more than %d",
+                          PROMQL_NODES_MAX);
     struct promql_node *n = ARENA_NEW(p->a, struct promql_node);
     n->kind = kind;
     n->type = type;
@@ -67,7 +72,8 @@ static uint32_t last_end(const struct parser *p)
 {
     return p->at > 0 ? p->tokens.v[p->at - 1].end : 0;
 }
-struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child)
+struct promql_node *parse_close(struct parser *p, struct promql_node *n,
+                                const struct promql_node *child)
 {
     n->end = last_end(p);
     if (child && child->depth >= n->depth)
@@ -118,15 +124,17 @@ struct promql_node *parse_number(struct parser *p, bool in_duration)
     } else if (!parse_number_text(t->text, &n->u.number.value)) {
         if (in_duration)
             return parse_fail(p, t->start, "error parsing number: \"%.*s\"", STR_ARG(t->text));
-        return parse_fail(p, t->start, "error parsing number: strconv.ParseFloat: parsing \"%.*s\": %s", STR_ARG(t->text),
-                          isinf(n->u.number.value) ? "value out of range" : "invalid syntax");
+        return parse_fail(
+            p, t->start, "error parsing number: strconv.ParseFloat: parsing \"%.*s\": %s",
+            STR_ARG(t->text), isinf(n->u.number.value) ? "value out of range" : "invalid syntax");
     }
     return parse_close(p, n, NULL);
 }
 
 /* ---- labels and selectors ---- */
 
-#define GROUPING_MAX 512 /* each name is compared with each of another list, and with each label of each series */
+#define GROUPING_MAX                                                                               \
+    512 /* each name is compared with each of another list, and with each label of each series */
 
 static bool parse_grouping(struct parser *p, struct str_list *out)
 {
@@ -139,8 +147,10 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
         struct str name = t->value;
         if (t->kind == T_STRING) {
             if (!label_name_is_utf8(name))
-                return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"", STR_ARG(name));
-        } else if (t->kind != T_IDENTIFIER && t->kind != T_METRIC_IDENTIFIER && (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
+                return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"",
+                                  STR_ARG(name));
+        } else if (t->kind != T_IDENTIFIER && t->kind != T_METRIC_IDENTIFIER &&
+                   (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
             return parse_unexpected(p, "grouping opts", "label");
         }
         if (n == GROUPING_MAX)
@@ -166,11 +176,13 @@ static void matcher_add(struct parser *p, struct matcher_list *l, struct matcher
     l->v[l->n++] = m;
 }
 
-bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re, struct err *why)
+bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re,
+                 struct err *why)
 {
     struct promql_expr *e = p->e;
     MEM_RESERVE(e->regexes, e->regexes_capacity, e->regexes_count + 1);
-    e->regexes[e->regexes_count++] = *re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL | flags, why);
+    e->regexes[e->regexes_count++] = *re =
+        regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL | flags, why);
     return regex_spend_attempt(&p->regex_effort, *re, why) || parse_fail(p, at, "%s", why->text);
 }
 
@@ -179,7 +191,8 @@ static bool compile(struct parser *p, struct matcher *m, uint32_t at)
     if (m->op != MATCH_RE && m->op != MATCH_NRE)
         return true;
     struct err why = { 0 };
-    return parse_regex(p, m->value, REGEX_ALONE, at, &m->re, &why) && (m->re || parse_fail(p, at, "%s", why.text));
+    return parse_regex(p, m->value, REGEX_ALONE, at, &m->re, &why) &&
+           (m->re || parse_fail(p, at, "%s", why.text));
 }
 
 static bool parse_matcher(struct parser *p, struct matcher_list *l)
@@ -201,12 +214,16 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
     static const struct {
         enum token_kind token;
         enum match_op op;
-    } ops[] = { { T_ASSIGN, MATCH_EQ }, { T_NEQ, MATCH_NE }, { T_EQL_REGEX, MATCH_RE }, { T_NEQ_REGEX, MATCH_NRE } };
+    } ops[] = { { T_ASSIGN, MATCH_EQ },
+                { T_NEQ, MATCH_NE },
+                { T_EQL_REGEX, MATCH_RE },
+                { T_NEQ_REGEX, MATCH_NRE } };
     size_t k = 0;
     while (k < ARRAY_LEN(ops) && ops[k].token != op)
         k++;
     if (k == ARRAY_LEN(ops))
-        return parse_unexpected(p, "label matching", quoted ? "\",\" or \"}\"" : "label matching operator");
+        return parse_unexpected(p, "label matching",
+                                quoted ? "\",\" or \"}\"" : "label matching operator");
     m.op = ops[k].op;
     parse_next(p);
     t = parse_peek(p);
@@ -245,10 +262,13 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
         n->u.selector.name = name->text;
         for (size_t i = 0; i < l.n; i++) {
             if (str_eq(l.v[i].name, STR("__name__")))
-                return parse_fail(p, n->start, "metric name must not be set twice: \"%.*s\" or \"%.*s\"", STR_ARG(name->text),
-                                  STR_ARG(l.v[i].value));
+                return parse_fail(p, n->start,
+                                  "metric name must not be set twice: \"%.*s\" or \"%.*s\"",
+                                  STR_ARG(name->text), STR_ARG(l.v[i].value));
         }
-        matcher_add(p, &l, (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = name->text });
+        matcher_add(
+            p, &l,
+            (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = name->text });
     }
     n->u.selector.matchers = (struct matchers){ l.v, l.n };
     return parse_close(p, n, NULL);
@@ -289,7 +309,8 @@ static bool parse_args(struct parser *p, struct args *out)
                 return parse_unexpected(p, NULL, NULL);
             const struct token *comma = parse_next(p);
             if (parse_peek(p)->kind == T_RPAREN)
-                return parse_fail(p, comma->start, "trailing commas not allowed in function call args");
+                return parse_fail(p, comma->start,
+                                  "trailing commas not allowed in function call args");
         }
     }
     return true;
@@ -303,7 +324,8 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
         return NULL;
     const struct promql_function *fn = promql_function_find(name->text);
     if (!fn)
-        return parse_fail(p, name->start, "unknown function with name \"%.*s\"", STR_ARG(name->text));
+        return parse_fail(p, name->start, "unknown function with name \"%.*s\"",
+                          STR_ARG(name->text));
     if (fn->experimental && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
         return parse_fail(p, name->start, "function \"%s\" is not enabled", fn->name);
     n->type = fn->returns;
@@ -318,7 +340,8 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
 static bool parse_by(struct parser *p, struct promql_node *n)
 {
     n->u.aggregate.without = parse_take(p, T_WITHOUT);
-    return !(n->u.aggregate.without || parse_take(p, T_BY)) || parse_grouping(p, &n->u.aggregate.grouping);
+    return !(n->u.aggregate.without || parse_take(p, T_BY)) ||
+           parse_grouping(p, &n->u.aggregate.grouping);
 }
 
 static struct promql_node *parse_aggregation(struct parser *p, const struct token *name)
@@ -338,14 +361,19 @@ static struct promql_node *parse_aggregation(struct parser *p, const struct toke
     n->depth = args.depth + 1;
     if (args.n == 0)
         return parse_fail(p, n->start, "no arguments for aggregate expression provided");
-    size_t want = promql_aggregation_selects(op) || op == AGG_COUNT_VALUES || op == AGG_QUANTILE ? 2 : 1;
-    if ((op == AGG_LIMITK || op == AGG_LIMIT_RATIO) && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
+    size_t want =
+        promql_aggregation_selects(op) || op == AGG_COUNT_VALUES || op == AGG_QUANTILE ? 2 : 1;
+    if ((op == AGG_LIMITK || op == AGG_LIMIT_RATIO) &&
+        !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
         return parse_fail(p, n->start,
-                          "%.*s() is experimental and must be enabled with --enable-feature=promql-experimental-functions",
+                          "%.*s() is experimental and must be enabled with "
+                          "--enable-feature=promql-experimental-functions",
                           STR_ARG(promql_aggregation_text(op)));
     if (args.n != want)
-        return parse_fail(p, n->start, "wrong number of arguments for aggregate expression provided, expected %zu, got %zu", want,
-                          args.n);
+        return parse_fail(
+            p, n->start,
+            "wrong number of arguments for aggregate expression provided, expected %zu, got %zu",
+            want, args.n);
     n->u.aggregate.expr = args.v[args.n - 1];
     n->u.aggregate.param = want == 2 ? args.v[0] : NULL;
     return parse_close(p, n, NULL);
@@ -377,7 +405,8 @@ static bool parse_offset(struct parser *p, struct promql_node *n)
     struct promql_place *place = place_of(n);
     if (!place)
         return parse_fail(p, n->start,
-                          "offset modifier must be preceded by an instant vector selector or range vector selector or a subquery");
+                          "offset modifier must be preceded by an instant vector selector or range "
+                          "vector selector or a subquery");
     if (offset_is_set(place))
         return parse_fail(p, n->start, "offset may not be set multiple times");
     place->offset = d;
@@ -416,7 +445,8 @@ static bool parse_at(struct parser *p, struct promql_node *n)
     struct promql_place *place = place_of(n);
     if (!place)
         return parse_fail(p, n->start,
-                          "@ modifier must be preceded by an instant vector selector or range vector selector or a subquery");
+                          "@ modifier must be preceded by an instant vector selector or range "
+                          "vector selector or a subquery");
     if (place->at != AT_NONE)
         return parse_fail(p, n->start, "@ <timestamp> may not be set multiple times");
     place->at = at;
@@ -433,8 +463,10 @@ static bool parse_extended(struct parser *p, struct promql_node *n)
         return parse_fail(p, n->start, "%s modifier is experimental and not enabled", word);
     struct promql_place *place = place_of(n);
     if (!place || n->kind == NODE_SUBQUERY)
-        return parse_fail(p, n->start, n->kind == NODE_SUBQUERY ? "%s modifier is not supported for subqueries"
-                                                               : "%s modifier not implemented", word);
+        return parse_fail(p, n->start,
+                          n->kind == NODE_SUBQUERY ? "%s modifier is not supported for subqueries"
+                                                   : "%s modifier not implemented",
+                          word);
     if ((anchored && place->smoothed) || (!anchored && place->anchored))
         return parse_fail(p, n->start, "anchored and smoothed modifiers cannot be used together");
     *(anchored ? &place->anchored : &place->smoothed) = true;
@@ -465,8 +497,10 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
         }
     }
     if (!parse_take(p, T_RBRACKET))
-        return parse_unexpected(p, subquery ? "subquery selector" : "subquery or range", subquery ? "\"]\"" : "\":\" or \"]\"");
-    struct promql_node *out = parse_node(p, subquery ? NODE_SUBQUERY : NODE_MATRIX, PROMQL_MATRIX, n->start);
+        return parse_unexpected(p, subquery ? "subquery selector" : "subquery or range",
+                                subquery ? "\"]\"" : "\":\" or \"]\"");
+    struct promql_node *out =
+        parse_node(p, subquery ? NODE_SUBQUERY : NODE_MATRIX, PROMQL_MATRIX, n->start);
     if (!out)
         return NULL;
     if (subquery) {
@@ -510,17 +544,19 @@ static struct promql_node *parse_postfix(struct parser *p, struct promql_node *n
 static bool usable_as_metric(enum token_kind k)
 {
     return k == T_IDENTIFIER || k == T_METRIC_IDENTIFIER ||
-           (token_is_keyword(k) && k != T_BOOL && k != T_ON && k != T_IGNORING && k != T_GROUP_LEFT && k != T_GROUP_RIGHT &&
-            k != T_ATAN2);
+           (token_is_keyword(k) && k != T_BOOL && k != T_ON && k != T_IGNORING &&
+            k != T_GROUP_LEFT && k != T_GROUP_RIGHT && k != T_ATAN2);
 }
 
 static struct promql_node *parse_name(struct parser *p)
 {
     const struct token *t = parse_next(p);
     enum token_kind next = parse_peek(p)->kind;
-    if (t->kind >= T_SUM && t->kind <= T_LIMIT_RATIO && (next == T_LPAREN || next == T_BY || next == T_WITHOUT))
+    if (t->kind >= T_SUM && t->kind <= T_LIMIT_RATIO &&
+        (next == T_LPAREN || next == T_BY || next == T_WITHOUT))
         return parse_aggregation(p, t);
-    if (next == T_LPAREN && (t->kind == T_IDENTIFIER || (t->kind >= T_START && t->kind <= T_MIN_OF)))
+    if (next == T_LPAREN &&
+        (t->kind == T_IDENTIFIER || (t->kind >= T_START && t->kind <= T_MIN_OF)))
         return parse_call(p, t);
     return parse_selector(p, t);
 }
@@ -585,16 +621,28 @@ static struct promql_node *parse_primary(struct parser *p)
         return parse_postfix(p, parse_string(p));
     if (t->kind == T_LBRACE)
         return parse_postfix(p, parse_selector(p, NULL));
-    return usable_as_metric(t->kind) ? parse_postfix(p, parse_name(p)) : parse_unexpected(p, NULL, NULL);
+    return usable_as_metric(t->kind) ? parse_postfix(p, parse_name(p))
+                                     : parse_unexpected(p, NULL, NULL);
 }
 
 static const struct binary_row binary_rows[] = {
-    { T_OR, OP_OR, 1, false },   { T_AND, OP_AND, 2, false }, { T_UNLESS, OP_UNLESS, 2, false },
-    { T_EQLC, OP_EQ, 3, false }, { T_NEQ, OP_NE, 3, false },  { T_GTR, OP_GT, 3, false },
-    { T_LSS, OP_LT, 3, false },  { T_GTE, OP_GE, 3, false },  { T_LTE, OP_LE, 3, false },
-    { T_TRIM_UPPER, OP_TRIM_UPPER, 3, false },                { T_TRIM_LOWER, OP_TRIM_LOWER, 3, false },
-    { T_ADD, OP_ADD, 4, false }, { T_SUB, OP_SUB, 4, false }, { T_MUL, OP_MUL, 5, false },
-    { T_DIV, OP_DIV, 5, false }, { T_MOD, OP_MOD, 5, false }, { T_ATAN2, OP_ATAN2, 5, false },
+    { T_OR, OP_OR, 1, false },
+    { T_AND, OP_AND, 2, false },
+    { T_UNLESS, OP_UNLESS, 2, false },
+    { T_EQLC, OP_EQ, 3, false },
+    { T_NEQ, OP_NE, 3, false },
+    { T_GTR, OP_GT, 3, false },
+    { T_LSS, OP_LT, 3, false },
+    { T_GTE, OP_GE, 3, false },
+    { T_LTE, OP_LE, 3, false },
+    { T_TRIM_UPPER, OP_TRIM_UPPER, 3, false },
+    { T_TRIM_LOWER, OP_TRIM_LOWER, 3, false },
+    { T_ADD, OP_ADD, 4, false },
+    { T_SUB, OP_SUB, 4, false },
+    { T_MUL, OP_MUL, 5, false },
+    { T_DIV, OP_DIV, 5, false },
+    { T_MOD, OP_MOD, 5, false },
+    { T_ATAN2, OP_ATAN2, 5, false },
     { T_POW, OP_POW, 6, true },
 };
 
@@ -610,7 +658,8 @@ const struct binary_row *parse_binary_row(enum token_kind k)
 static bool parse_fill(struct parser *p, double *v)
 {
     parse_next(p);
-    return (parse_take(p, T_LPAREN) && parse_signed(p, NULL, NULL, v) && parse_take(p, T_RPAREN)) || parse_unexpected(p, NULL, NULL);
+    return (parse_take(p, T_LPAREN) && parse_signed(p, NULL, NULL, v) && parse_take(p, T_RPAREN)) ||
+           parse_unexpected(p, NULL, NULL);
 }
 
 static bool parse_fills(struct parser *p, struct promql_matching *m)
@@ -645,7 +694,8 @@ static bool parse_modifiers(struct parser *p, struct promql_node *n)
     if (parse_take(p, T_BOOL)) {
         n->u.binary.return_bool = true;
         if (!promql_op_is_comparison(n->u.binary.op))
-            return parse_fail(p, n->u.binary.op_at, "bool modifier can only be used on comparison operators");
+            return parse_fail(p, n->u.binary.op_at,
+                              "bool modifier can only be used on comparison operators");
     }
     enum token_kind k = parse_peek(p)->kind;
     if (k == T_ON || k == T_IGNORING) {
@@ -665,7 +715,8 @@ static bool parse_modifiers(struct parser *p, struct promql_node *n)
     return parse_fills(p, m);
 }
 
-static struct promql_node *parse_binary(struct parser *p, struct promql_node *l, const struct binary_row *row)
+static struct promql_node *parse_binary(struct parser *p, struct promql_node *l,
+                                        const struct binary_row *row)
 {
     struct promql_node *n = parse_node(p, NODE_BINARY, PROMQL_NONE, l->start);
     const struct token *op = parse_next(p);
@@ -709,7 +760,8 @@ static struct promql_node *parse_expr(struct parser *p, int min_level)
 static bool parse_begin(struct str text, unsigned features, struct parser *p, struct err *err)
 {
     if (text.n > PROMQL_TEXT_MAX)
-        return err_set(err, ERR_LIMIT, "query is too long: %zu bytes, at most %d", text.n, PROMQL_TEXT_MAX);
+        return err_set(err, ERR_LIMIT, "query is too long: %zu bytes, at most %d", text.n,
+                       PROMQL_TEXT_MAX);
     struct promql_expr *e = MEM_NEW(struct promql_expr);
     arena_init(&e->arena, ARENA_NO_LIMIT);
     e->text = arena_str(&e->arena, text);
@@ -724,7 +776,8 @@ struct promql_expr *promql_parse(struct str text, unsigned features, struct err 
     return promql_parse_within(text, features, &(size_t){ 0 }, err);
 }
 
-struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort, struct err *err)
+struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort,
+                                        struct err *err)
 {
     struct parser p;
     if (!parse_begin(text, features, &p, err))
@@ -813,7 +866,8 @@ bool promql_parse_metric(struct arena *a, struct str text, struct labels *out, s
     struct matcher_list l = { 0 };
     struct str name = STR_EMPTY;
     bool ok = true;
-    if (t->kind == T_IDENTIFIER || t->kind == T_METRIC_IDENTIFIER || token_is_keyword(t->kind) || t->kind == T_NUMBER)
+    if (t->kind == T_IDENTIFIER || t->kind == T_METRIC_IDENTIFIER || token_is_keyword(t->kind) ||
+        t->kind == T_NUMBER)
         name = parse_next(&p)->text;
     else if (t->kind != T_LBRACE)
         ok = parse_unexpected(&p, "metric description", NULL);

@@ -27,19 +27,24 @@ struct parser {
 
 /* The first error counts; always returns NULL, which is false as well. */
 void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
-struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type, uint32_t start);
+struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type,
+                               uint32_t start);
 /* An anchored expression that lives as long as p->e; *re NULL and *why if it does not compile. False: all together are too large. */
-MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re, struct err *why);
+MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
+                            struct regex **re, struct err *why);
 /* Types and arguments of the whole tree, upstream's checkAST. */
 MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
 /* Durations: duration_expr.c. `offset` reads what may follow offset, else what may stand in []. */
 MUST_CHECK bool parse_duration(struct parser *p, bool offset, struct promql_duration *out);
 MUST_CHECK bool parse_number_text(struct str text, double *v);
-struct promql_node *parse_number(struct parser *p, bool in_duration); /* the next token; upstream's words differ within durations */
+struct promql_node *parse_number(
+    struct parser *p,
+    bool in_duration); /* the next token; upstream's words differ within durations */
 /* Consumes one token of this kind. Returns false and consumes nothing if another kind follows. */
 bool parse_take(struct parser *p, enum token_kind kind);
 /* Ends a node with the text read so far, one deeper than its child (may be NULL). NULL: too deep. */
-struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child);
+struct promql_node *parse_close(struct parser *p, struct promql_node *n,
+                                const struct promql_node *child);
 void *parse_too_deep(struct parser *p, uint32_t at);
 
 struct binary_row {

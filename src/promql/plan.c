@@ -24,17 +24,31 @@ static bool duration_value(struct eval *ev, const struct promql_node *n, double 
     if (n->u.duration.r && !duration_value(ev, n->u.duration.r, &r))
         return false;
     switch (n->u.duration.what) {
-    case DUR_NEG: *v = -l; return true;
+    case DUR_NEG:
+        *v = -l;
+        return true;
     case DUR_POS:
-    case DUR_PAREN: *v = l; return true;
-    case DUR_STEP: *v = (double)run->step_ms / 1000; return true;
-    case DUR_RANGE: *v = (double)(run->end_ms - run->start_ms) / 1000; return true;
-    case DUR_MIN: *v = math_min(l, r); return true;
-    case DUR_MAX: *v = math_max(l, r); return true;
-    case DUR_OP: break;
+    case DUR_PAREN:
+        *v = l;
+        return true;
+    case DUR_STEP:
+        *v = (double)run->step_ms / 1000;
+        return true;
+    case DUR_RANGE:
+        *v = (double)(run->end_ms - run->start_ms) / 1000;
+        return true;
+    case DUR_MIN:
+        *v = math_min(l, r);
+        return true;
+    case DUR_MAX:
+        *v = math_max(l, r);
+        return true;
+    case DUR_OP:
+        break;
     }
     if (r == 0 && (n->u.duration.op == OP_DIV || n->u.duration.op == OP_MOD))
-        return eval_fail(ev, "%u:%u: %s by zero", n->start, n->end, n->u.duration.op == OP_DIV ? "division" : "modulo");
+        return eval_fail(ev, "%u:%u: %s by zero", n->start, n->end,
+                         n->u.duration.op == OP_DIV ? "division" : "modulo");
     *v = math_op(n->u.duration.op, l, r);
     return true;
 }
@@ -79,8 +93,9 @@ enum stats_mode { STATS_UNDECIDED, STATS_ON, STATS_OFF };
  * down the last one wins, except that nothing below a subquery is decided by what stands above it. */
 static enum stats_mode stats_descend(const struct promql_node *n, enum stats_mode mode)
 {
-    if (n->kind == NODE_SUBQUERY || call_is(n, "histogram_quantile") || call_is(n, "histogram_quantiles") ||
-        call_is(n, "histogram_fraction") || (n->kind == NODE_BINARY && promql_op_is_trim(n->u.binary.op)))
+    if (n->kind == NODE_SUBQUERY || call_is(n, "histogram_quantile") ||
+        call_is(n, "histogram_quantiles") || call_is(n, "histogram_fraction") ||
+        (n->kind == NODE_BINARY && promql_op_is_trim(n->u.binary.op)))
         return STATS_OFF;
     if (call_is(n, "histogram_count") || call_is(n, "histogram_sum") || call_is(n, "histogram_avg"))
         return STATS_ON;
@@ -105,7 +120,8 @@ static struct above descend(const struct promql_node *n, struct above a)
     return a;
 }
 
-static struct promql_node *copy(struct eval *ev, const struct promql_node *from, struct above above);
+static struct promql_node *copy(struct eval *ev, const struct promql_node *from,
+                                struct above above);
 
 static bool copy_into(struct eval *ev, struct promql_node **slot, struct above above)
 {
@@ -116,7 +132,8 @@ static bool copy_into(struct eval *ev, struct promql_node **slot, struct above a
 
 static bool copy_call(struct eval *ev, struct promql_node *n, struct above above)
 {
-    struct promql_node **args = arena_alloc_array(ev->a, n->u.call.args_count + 1, sizeof(struct promql_node *));
+    struct promql_node **args =
+        arena_alloc_array(ev->a, n->u.call.args_count + 1, sizeof(struct promql_node *));
     for (size_t i = 0; i < n->u.call.args_count; i++) {
         args[i] = n->u.call.args[i];
         if (!copy_into(ev, &args[i], above))
@@ -144,22 +161,33 @@ static struct promql_node *copy(struct eval *ev, const struct promql_node *from,
     switch (n->kind) {
     case NODE_NUMBER:
     case NODE_STRING:
-    case NODE_DURATION: break;
+    case NODE_DURATION:
+        break;
     case NODE_SELECTOR:
         ok = resolve_place(ev, &n->u.selector.place);
         n->u.selector.stats_only = above.stats == STATS_ON;
         n->u.selector.around = above.around;
         n->u.selector.is_argument = above.direct;
         break;
-    case NODE_MATRIX: ok = copy_into(ev, &n->u.matrix.selector, above) && resolve(ev, &n->u.matrix.range, true); break;
+    case NODE_MATRIX:
+        ok = copy_into(ev, &n->u.matrix.selector, above) && resolve(ev, &n->u.matrix.range, true);
+        break;
     case NODE_SUBQUERY:
         ok = copy_into(ev, &n->u.subquery.expr, above) && resolve(ev, &n->u.subquery.range, true) &&
              resolve(ev, &n->u.subquery.step, true) && resolve_place(ev, &n->u.subquery.place);
         break;
-    case NODE_PAREN: ok = copy_into(ev, &n->u.paren.expr, above); break;
-    case NODE_UNARY: ok = copy_into(ev, &n->u.unary.expr, above); break;
-    case NODE_BINARY: ok = copy_into(ev, &n->u.binary.l, above) && copy_into(ev, &n->u.binary.r, above); break;
-    case NODE_CALL: ok = copy_call(ev, n, above); break;
+    case NODE_PAREN:
+        ok = copy_into(ev, &n->u.paren.expr, above);
+        break;
+    case NODE_UNARY:
+        ok = copy_into(ev, &n->u.unary.expr, above);
+        break;
+    case NODE_BINARY:
+        ok = copy_into(ev, &n->u.binary.l, above) && copy_into(ev, &n->u.binary.r, above);
+        break;
+    case NODE_CALL:
+        ok = copy_call(ev, n, above);
+        break;
     case NODE_AGGREGATE:
         ok = (!n->u.aggregate.param || copy_into(ev, &n->u.aggregate.param, above)) &&
              copy_into(ev, &n->u.aggregate.expr, above);
@@ -213,7 +241,8 @@ static bool append_modes(void *arg, const struct promql_node *n)
 {
     if (n->kind != NODE_SELECTOR)
         return true;
-    buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times + 4 * n->u.selector.with_starts));
+    buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times +
+                         4 * n->u.selector.with_starts));
     buf_str(arg, selector_function(&n->u.selector));
     return true;
 }
@@ -278,10 +307,12 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 
 /* ---- what is read ---- */
 
-void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n, struct frame *out)
+void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
+                    struct frame *out)
 {
     const struct promql_place *p = &n->u.subquery.place;
-    int64_t first, last, step = n->u.subquery.step.ms > 0 ? n->u.subquery.step.ms : ev->subquery_step;
+    int64_t first, last,
+        step = n->u.subquery.step.ms > 0 ? n->u.subquery.step.ms : ev->subquery_step;
     place_bounds(f, p, &first, &last);
     int64_t from = first - n->u.subquery.range.ms;
     int64_t start = from / step * step;
@@ -297,7 +328,8 @@ struct bounds {
     bool any;
 };
 
-static void bounds_of(struct eval *ev, const struct promql_node *n, const struct frame *f, struct bounds *b)
+static void bounds_of(struct eval *ev, const struct promql_node *n, const struct frame *f,
+                      struct bounds *b)
 {
     if (n->kind == NODE_SUBQUERY) {
         struct frame sub;
@@ -325,10 +357,13 @@ static void bounds_of(struct eval *ev, const struct promql_node *n, const struct
     for (size_t i = 0; promql_child(n, i); i++)
         bounds_of(ev, promql_child(n, i), f, b);
     if (call_is(n, "info")) /* it has a selector of its own */
-        bounds_of(ev, &(struct promql_node){ .kind = NODE_SELECTOR, .u.selector.place = info_place(n) }, f, b);
+        bounds_of(ev,
+                  &(struct promql_node){ .kind = NODE_SELECTOR, .u.selector.place = info_place(n) },
+                  f, b);
 }
 
-bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt)
+bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
+                 int64_t *maxt)
 {
     struct bounds b = { 0 };
     bounds_of(ev, n, f, &b);

@@ -58,8 +58,12 @@ static void print_dur(struct buf *out, const struct promql_node *n)
         print_dur(out, l);
         buf_byte(out, ')');
         break;
-    case DUR_STEP: buf_c(out, "step()"); break;
-    case DUR_RANGE: buf_c(out, "range()"); break;
+    case DUR_STEP:
+        buf_c(out, "step()");
+        break;
+    case DUR_RANGE:
+        buf_c(out, "range()");
+        break;
     case DUR_MIN:
     case DUR_MAX:
         buf_c(out, n->u.duration.what == DUR_MIN ? "min_of(" : "max_of(");
@@ -156,7 +160,8 @@ static void print_matching(struct buf *out, const struct promql_node *n)
         print_labels(out, &m->include);
         buf_byte(out, ')');
     }
-    if (m->fill_left && m->fill_right && f64_bits(m->fill_left_value) == f64_bits(m->fill_right_value)) {
+    if (m->fill_left && m->fill_right &&
+        f64_bits(m->fill_left_value) == f64_bits(m->fill_right_value)) {
         print_fill(out, " fill (", m->fill_left_value);
         return;
     }
@@ -195,9 +200,15 @@ static void print_subquery_tail(struct buf *out, const struct promql_node *n)
 void promql_print(struct buf *out, const struct promql_node *n)
 {
     switch (n->kind) {
-    case NODE_NUMBER: print_number(out, n); break;
-    case NODE_STRING: go_quote(out, n->u.string.value); break;
-    case NODE_DURATION: print_dur(out, n); break;
+    case NODE_NUMBER:
+        print_number(out, n);
+        break;
+    case NODE_STRING:
+        go_quote(out, n->u.string.value);
+        break;
+    case NODE_DURATION:
+        print_dur(out, n);
+        break;
     case NODE_SELECTOR:
         print_bare_selector(out, &n->u.selector);
         print_place(out, &n->u.selector.place, false);

@@ -24,7 +24,8 @@ static void write_number(struct json_writer *w, struct str key, double v)
 static const struct promql_node *number_of(const struct promql_node *n, double *v)
 {
     double sign = 1;
-    while (n && n->kind == NODE_DURATION && n->u.duration.what >= DUR_NEG && n->u.duration.what <= DUR_PAREN) {
+    while (n && n->kind == NODE_DURATION && n->u.duration.what >= DUR_NEG &&
+           n->u.duration.what <= DUR_PAREN) {
         sign = n->u.duration.what == DUR_NEG ? -sign : sign;
         n = n->u.duration.l;
     }
@@ -38,8 +39,11 @@ static void write_operand(struct json_writer *w, struct str key, const struct pr
 
 static void write_operation(struct json_writer *w, const struct promql_node *n, bool wrapped)
 {
-    static const struct str names[] = { [DUR_NEG] = STR_INIT("-"), [DUR_POS] = STR_INIT("+"), [DUR_STEP] = STR_INIT("step"),
-                                        [DUR_RANGE] = STR_INIT("range"), [DUR_MIN] = STR_INIT("min_of"), [DUR_MAX] = STR_INIT("max_of") };
+    static const struct str names[] = {
+        [DUR_NEG] = STR_INIT("-"),      [DUR_POS] = STR_INIT("+"),
+        [DUR_STEP] = STR_INIT("step"),  [DUR_RANGE] = STR_INIT("range"),
+        [DUR_MIN] = STR_INIT("min_of"), [DUR_MAX] = STR_INIT("max_of")
+    };
     enum promql_duration_op what = n->u.duration.what;
     bool unary = what == DUR_NEG || what == DUR_POS;
     jw_object(w);
@@ -73,7 +77,8 @@ static void write_operand(struct json_writer *w, struct str key, const struct pr
         jw_null(w);
 }
 
-static void write_duration(struct json_writer *w, struct str key, struct str expr_key, const struct promql_duration *d)
+static void write_duration(struct json_writer *w, struct str key, struct str expr_key,
+                           const struct promql_duration *d)
 {
     double v;
     bool is_number = number_of(d->expr, &v);
@@ -119,8 +124,8 @@ static void write_selector(struct json_writer *w, const struct promql_selector *
 
 static void write_matching(struct json_writer *w, const struct promql_node *n)
 {
-    static const struct str cards[] = { STR_INIT("one-to-one"), STR_INIT("many-to-one"), STR_INIT("one-to-many"),
-                                        STR_INIT("many-to-many") };
+    static const struct str cards[] = { STR_INIT("one-to-one"), STR_INIT("many-to-one"),
+                                        STR_INIT("one-to-many"), STR_INIT("many-to-many") };
     const struct promql_matching *m = &n->u.binary.matching;
     jw_key(w, STR("matching"));
     if (n->u.binary.l->type != PROMQL_VECTOR || n->u.binary.r->type != PROMQL_VECTOR) {
@@ -232,7 +237,8 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n)
         write_labels(w, STR("grouping"), &n->u.aggregate.grouping);
         jw_kv_bool(w, STR("without"), n->u.aggregate.without);
         break;
-    case NODE_DURATION: break; /* stands in [] and after offset only: write_duration() */
+    case NODE_DURATION:
+        break; /* stands in [] and after offset only: write_duration() */
     }
     jw_object_end(w);
 }

@@ -33,7 +33,8 @@ static void find_resets(struct range_call *c)
     for (size_t i = 1; i < s->n;) {
         i = starts ? i : scan_fall(s->v, i, s->n);
         for (size_t end = s->n - i < SCAN_BLOCK ? s->n : i + SCAN_BLOCK; i < end; i++)
-            if (s->v[i] < s->v[i - 1] || (starts && start_time_reset(s->t[i - 1], s->st[i - 1], s->t[i], s->st[i])))
+            if (s->v[i] < s->v[i - 1] ||
+                (starts && start_time_reset(s->t[i - 1], s->st[i - 1], s->t[i], s->st[i])))
                 add_reset(c, i);
     }
 }
@@ -58,9 +59,11 @@ struct extent {
     int64_t st;
 };
 
-static double extrapolation(const struct range_call *c, const struct window *w, const struct extent *x, bool is_rate)
+static double extrapolation(const struct range_call *c, const struct window *w,
+                            const struct extent *x, bool is_rate)
 {
-    double to_start = (double)(x->t_first - w->start) / 1000, to_end = (double)(w->end - x->t_last) / 1000;
+    double to_start = (double)(x->t_first - w->start) / 1000,
+           to_end = (double)(w->end - x->t_last) / 1000;
     double interval = (double)(x->t_last - x->t_first) / 1000;
     double avg = x->n > 1 ? interval / (double)(x->n - 1) : 0, threshold = avg * 1.1;
     if (to_start >= threshold)
@@ -94,17 +97,20 @@ static void counter_name_info(struct range_call *c)
         struct str type = labels_get(c->series->labels, STR("__type__"));
         if (!str_eq(type, STR("counter")) && !str_eq(type, STR("histogram")))
             note_info(c->ev, range_arg_at(c, 0),
-                      "metric might not be a counter, __type__ label is not set to \"counter\" or \"histogram\", got \"%.*s\": %s",
+                      "metric might not be a counter, __type__ label is not set to \"counter\" or "
+                      "\"histogram\", got \"%.*s\": %s",
                       STR_ARG(type), note_quoted(c->ev, m));
         return;
     }
     if (m.p == c->judged.p && m.n == c->judged.n)
         return;
     c->judged = m;
-    if (str_ends(m, STR("_total")) || str_ends(m, STR("_sum")) || str_ends(m, STR("_count")) || str_ends(m, STR("_bucket")))
+    if (str_ends(m, STR("_total")) || str_ends(m, STR("_sum")) || str_ends(m, STR("_count")) ||
+        str_ends(m, STR("_bucket")))
         return;
     note_info(c->ev, range_arg_at(c, 0),
-              "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %s", note_quoted(c->ev, m));
+              "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %s",
+              note_quoted(c->ev, m));
 }
 
 /* A sample that starts before the previous one ended, unless both share the start. */
@@ -114,13 +120,16 @@ static void overlap_warning(struct range_call *c, const int64_t *t, const int64_
     for (size_t i = 1; i < n; i++)
         found += st[i] != 0 && st[i] < t[i - 1] && st[i] != st[i - 1];
     if (found)
-        note_warning(c->ev, range_arg_at(c, 0), "sample has start time that overlaps with previous sample timestamp for metric %s",
-                     note_quoted(c->ev, c->metric));
+        note_warning(
+            c->ev, range_arg_at(c, 0),
+            "sample has start time that overlaps with previous sample timestamp for metric %s",
+            note_quoted(c->ev, c->metric));
 }
 
 /* ---- floats ---- */
 
-static bool float_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out)
+static bool float_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
+                       struct point *out)
 {
     struct extent x = { .t_first = w->t[0], .t_last = w->t[w->n - 1], .n = w->n, .zero_ratio = -1 };
     if (is_counter && uses_starts(c) && w->st) {
@@ -150,12 +159,15 @@ static bool schema_mix(struct range_call *c)
 }
 static void not_a(struct range_call *c, const char *what)
 {
-    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %s", what, note_quoted(c->ev, c->metric));
+    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %s", what,
+                 note_quoted(c->ev, c->metric));
 }
-static void reconciled_info(struct range_call *c, const struct histogram_notes *notes, const char *what)
+static void reconciled_info(struct range_call *c, const struct histogram_notes *notes,
+                            const char *what)
 {
     if (notes->bounds_reconciled)
-        note_info(c->ev, range_arg_at(c, 0), "mismatched custom buckets were reconciled during %s", what);
+        note_info(c->ev, range_arg_at(c, 0), "mismatched custom buckets were reconciled during %s",
+                  what);
 }
 static bool is_custom(const struct float_histogram *h)
 {
@@ -166,7 +178,8 @@ static bool histogram_reset(struct range_call *c, const struct window *w, size_t
 {
     if (float_histogram_is_reset(c->ev->a, w->h[i], w->h[i - 1]))
         return true;
-    return uses_starts(c) && w->hst && start_time_reset(w->ht[i - 1], w->hst[i - 1], w->ht[i], w->hst[i]);
+    return uses_starts(c) && w->hst &&
+           start_time_reset(w->ht[i - 1], w->hst[i - 1], w->ht[i], w->hst[i]);
 }
 
 /* A signed sum of histograms. The first term that does not fit the others invalidates it. */
@@ -181,8 +194,8 @@ static void total_add(struct range_call *c, struct signed_sum *total, int sign,
     struct histogram_notes notes = { 0 };
     if (total->incompatible)
         return;
-    total->incompatible =
-        !(sign > 0 ? float_histogram_add : float_histogram_sub)(c->ev->a, total->value, term, &notes);
+    total->incompatible = !(sign > 0 ? float_histogram_add
+                                     : float_histogram_sub)(c->ev->a, total->value, term, &notes);
     reconciled_info(c, &notes, sign > 0 ? "addition" : "subtraction");
 }
 
@@ -235,10 +248,12 @@ static struct signed_sum counter_increase(struct range_call *c, const struct win
 }
 
 /* The counterpart of float_rate() for a window of histograms. */
-static bool histogram_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
-                           struct point *out)
+static bool histogram_rate(struct range_call *c, const struct window *w, bool is_counter,
+                           bool is_rate, struct point *out)
 {
-    struct extent x = { .t_first = w->ht[0], .t_last = w->ht[w->hn - 1], .n = w->hn, .zero_ratio = -1 };
+    struct extent x = {
+        .t_first = w->ht[0], .t_last = w->ht[w->hn - 1], .n = w->hn, .zero_ratio = -1
+    };
     if (is_counter && uses_starts(c) && w->hst) {
         x.st = w->hst[0];
         x.from_start = x.st != 0 && w->start < x.st && x.st < w->ht[0];
@@ -282,8 +297,10 @@ static bool find_rate_steps(struct range_call *c, bool is_rate)
         size_t n = sp->to[i] - sp->from[i];
         if (n < 2)
             continue;
-        int64_t end = place_time(c->frame, c->place, i), first = t[sp->from[i]], last = t[sp->to[i] - 1];
-        struct rate_step s = { .interval = (double)(last - first) / 1000, .to_start = (double)(first - (end - c->range_ms)) / 1000,
+        int64_t end = place_time(c->frame, c->place, i), first = t[sp->from[i]],
+                last = t[sp->to[i] - 1];
+        struct rate_step s = { .interval = (double)(last - first) / 1000,
+                               .to_start = (double)(first - (end - c->range_ms)) / 1000,
                                .to_end = (double)(end - last) / 1000 };
         double avg = s.interval / (double)(n - 1), threshold = avg * 1.1;
         if (s.to_start >= threshold)
@@ -305,7 +322,8 @@ static inline bool surely_far_from_zero(const struct rate_step *s, double first,
     return result > 1e-290 && s->interval * first > s->to_start * result * (1 + 1e-9);
 }
 
-static double limited_by_zero(const struct range_call *c, const struct rate_step *s, double first, double result, bool is_rate)
+static double limited_by_zero(const struct range_call *c, const struct rate_step *s, double first,
+                              double result, bool is_rate)
 {
     double to_zero = s->interval * (first / result);
     if (!(to_zero < s->to_start))
@@ -360,12 +378,15 @@ static size_t delta_all(struct range_call *c)
     return rate_column(c, false, false);
 }
 
-static bool extrapolated(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out)
+static bool extrapolated(struct range_call *c, const struct window *w, bool is_counter,
+                         bool is_rate, struct point *out)
 {
     bool extended = c->place->anchored || c->place->smoothed;
     if (w->n && w->hn)
         return mix_warning(c);
-    if (!(extended ? extended_rate : w->hn ? histogram_rate : float_rate)(c, w, is_counter, is_rate, out))
+    if (!(extended ? extended_rate
+          : w->hn  ? histogram_rate
+                   : float_rate)(c, w, is_counter, is_rate, out))
         return false;
     if (is_counter && out->kind == CELL_FLOAT)
         counter_name_info(c);
@@ -386,8 +407,8 @@ static bool delta_eval(struct range_call *c, const struct window *w, struct poin
 
 /* ---- the last two ---- */
 
-static bool instant_histograms(struct range_call *c, const struct window *w, size_t last, bool is_rate, double seconds,
-                               struct point *out)
+static bool instant_histograms(struct range_call *c, const struct window *w, size_t last,
+                               bool is_rate, double seconds, struct point *out)
 {
     struct eval *ev = c->ev;
     const struct float_histogram *a = w->h[last - 1], *b = w->h[last];
@@ -411,7 +432,8 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     return true;
 }
 
-static bool instantaneous(struct range_call *c, const struct window *w, bool is_rate, struct point *out)
+static bool instantaneous(struct range_call *c, const struct window *w, bool is_rate,
+                          struct point *out)
 {
     if (w->n + w->hn < 2)
         return true;
@@ -429,8 +451,9 @@ static bool instantaneous(struct range_call *c, const struct window *w, bool is_
         return instant_histograms(c, w, w->hn - 1, is_rate, seconds, out);
     size_t last = w->n - 1;
     double v = w->v[last] - w->v[last - 1];
-    if (is_rate && (w->v[last] < w->v[last - 1] ||
-                    (uses_starts(c) && w->st && start_time_reset(t0, w->st[last - 1], t1, w->st[last]))))
+    if (is_rate &&
+        (w->v[last] < w->v[last - 1] ||
+         (uses_starts(c) && w->st && start_time_reset(t0, w->st[last - 1], t1, w->st[last]))))
         v = w->v[last];
     *out = (struct point){ CELL_FLOAT, is_rate ? v / seconds : v, NULL };
     return true;
@@ -474,5 +497,6 @@ static bool idelta_eval(struct range_call *c, const struct window *w, struct poi
 
 const struct range_function range_rate = { rate_eval, find_resets, rate_all },
                             range_increase = { increase_eval, find_resets, increase_all },
-                            range_delta = { delta_eval, NULL, delta_all }, range_irate = { irate_eval, NULL, irate_all },
+                            range_delta = { delta_eval, NULL, delta_all },
+                            range_irate = { irate_eval, NULL, irate_all },
                             range_idelta = { idelta_eval, NULL, idelta_all };

@@ -73,7 +73,9 @@ static bool finish_column(void *arg, struct column *c)
     struct promql_series *s = series_add(z);
     if (!s)
         return false;
-    *s = (struct promql_series){ .labels = labels_copy(ev->a, c->labels), .n = floats, .hn = histograms };
+    *s = (struct promql_series){ .labels = labels_copy(ev->a, c->labels),
+                                 .n = floats,
+                                 .hn = histograms };
     if (floats < n)
         return pack_with_gaps(z, c, s);
     double *v = eval_alloc(ev, n, sizeof *v);
@@ -114,7 +116,9 @@ static bool join(struct finish *z, struct promql_series *x, const struct promql_
         h[i] = first ? x->h[a] : y->h[b];
         *(first ? &a : &b) += 1;
     }
-    *x = (struct promql_series){ .labels = x->labels, .t = t, .v = v, .n = n, .ht = t + n, .h = h, .hn = hn };
+    *x = (struct promql_series){
+        .labels = x->labels, .t = t, .v = v, .n = n, .ht = t + n, .h = h, .hn = hn
+    };
     for (size_t i = 1; i < n; i++)
         if (t[i] == t[i - 1])
             return eval_collision(ev);
@@ -165,13 +169,21 @@ static bool raw_one(void *arg, const struct range_series *s)
     struct eval *ev = z->ev;
     size_t a = 0, c = 0; /* the range excludes its start; no later samples were read */
     const struct promql_place *p = range_place(raw->node);
-    struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels) : s->labels };
+    struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels)
+                                                        : s->labels };
     out.labels = labels_copy(ev->a, out.labels);
     int64_t *t = NULL;
     double *v = NULL;
     struct float_histogram **h = NULL;
     if (p->anchored || p->smoothed) {
-        struct window w = { .t = s->t, .v = s->v, .n = s->n, .ht = s->ht, .h = s->h, .hn = s->hn, .start = raw->from, .end = raw->to };
+        struct window w = { .t = s->t,
+                            .v = s->v,
+                            .n = s->n,
+                            .ht = s->ht,
+                            .h = s->h,
+                            .hn = s->hn,
+                            .start = raw->from,
+                            .end = raw->to };
         if (!extended_matrix(ev, raw->node, &w, &t, &v, &out.n))
             return false;
         out.t = t;
@@ -231,7 +243,8 @@ static bool run_scalar(struct finish *z, const struct promql_node *root)
     return finish_start(z) && finish_column(z, c);
 }
 
-bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f, struct promql_result *r)
+bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f,
+                    struct promql_result *r)
 {
     const struct promql_node *n = promql_unparen(root);
     struct finish z = { .ev = ev, .f = f, .r = r };

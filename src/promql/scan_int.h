@@ -25,7 +25,8 @@ static inline bool scan_has_nan(const double *v, size_t n)
 {
     size_t i = 0;
     for (; i + SCAN_BLOCK <= n; i += SCAN_BLOCK) {
-        scan_pair a = scan_load(v + i), b = scan_load(v + i + 2), c = scan_load(v + i + 4), d = scan_load(v + i + 6);
+        scan_pair a = scan_load(v + i), b = scan_load(v + i + 2), c = scan_load(v + i + 4),
+                  d = scan_load(v + i + 6);
         if (scan_any((a != a) | (b != b) | (c != c) | (d != d)))
             return true;
     }

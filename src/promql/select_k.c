@@ -35,7 +35,9 @@ struct choosing {
 static bool better(const struct choosing *z, const struct chosen *a, const struct chosen *b)
 {
     if (isnan(a->v) || isnan(b->v))
-        return isnan(b->v) && !isnan(a->v) ? true : isnan(a->v) && !isnan(b->v) ? false : a->series < b->series;
+        return isnan(b->v) && !isnan(a->v)   ? true
+               : isnan(a->v) && !isnan(b->v) ? false
+                                             : a->series < b->series;
     if (a->v != b->v)
         return z->bottom ? a->v < b->v : a->v > b->v;
     return a->series < b->series;
@@ -87,7 +89,8 @@ static bool form_groups(struct choosing *z)
     for (size_t s = 0; s < z->in.n; s++) {
         struct labels ls = { NULL, 0 };
         if (!all)
-            ls = labels_project(ev, z->in.v[s]->labels, &n->u.aggregate.grouping, !n->u.aggregate.without);
+            ls = labels_project(ev, z->in.v[s]->labels, &n->u.aggregate.grouping,
+                                !n->u.aggregate.without);
         struct str key = labels_bytes(ev, ls);
         uintptr_t g = (uintptr_t)map_get(&seen, key);
         if (!g) {
@@ -121,7 +124,8 @@ static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
             continue;
         struct buf b = { 0 };
         num_write_f64(&b, k[i], 'g', -1);
-        return eval_fail(ev, "Scalar value %s %s int64", arena_str_take(ev->a, &b).p, k[i] < 0 ? "underflows" : "overflows");
+        return eval_fail(ev, "Scalar value %s %s int64", arena_str_take(ev->a, &b).p,
+                         k[i] < 0 ? "underflows" : "overflows");
     }
     return true;
 }
@@ -133,8 +137,8 @@ static int chosen_order(const void *a, const void *b, void *arg)
 }
 
 /* Which cells stay: marks[s * steps + i]. For one step the order of the result is by group and rank. */
-static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool *ignored, uint8_t **marks, size_t *order,
-                        size_t *order_count)
+static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool *ignored,
+                        uint8_t **marks, size_t *order, size_t *order_count)
 {
     for (size_t g = 0; g < z->groups_count; g++)
         z->groups[g].n = 0;
@@ -164,7 +168,8 @@ static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool
     }
 }
 
-static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order, size_t count, column_emit *emit, void *arg)
+static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order, size_t count,
+                        column_emit *emit, void *arg)
 {
     struct eval *ev = z->ev;
     size_t n = z->f->n;
@@ -184,7 +189,8 @@ static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order
     return vector_count(ev, n, &out) && emit_vector(ev, n, &out, emit, arg);
 }
 
-static bool k_eval(struct choosing *z, const double *param, bool limit, column_emit *emit, void *arg)
+static bool k_eval(struct choosing *z, const double *param, bool limit, column_emit *emit,
+                   void *arg)
 {
     struct eval *ev = z->ev;
     size_t n = z->f->n, order_count = 0;
@@ -286,7 +292,8 @@ static bool ratio_eval(struct choosing *z, const double *r, column_emit *emit, v
     return ok && emit_marked(z, marks, NULL, z->in.n, emit, arg);
 }
 
-bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   column_emit *emit, void *arg)
 {
     enum promql_aggregation op = n->u.aggregate.op;
     struct choosing z = { .ev = ev, .f = f, .node = n, .bottom = op == AGG_BOTTOMK };

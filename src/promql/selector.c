@@ -4,7 +4,8 @@
  * Histograms die with the arrays, so the ones that are emitted are copied into the query's arena, once per sample. */
 #include "promql/eval_int.h"
 
-void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *first, int64_t *last)
+void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *first,
+                  int64_t *last)
 {
     *first = place_time(f, p, 0);
     *last = place_time(f, p, f->n - 1);
@@ -24,7 +25,8 @@ struct reader {
 void stats_only(struct arena *a, struct columns *c);
 
 static bool show_histogram(struct reader *r, size_t i, int64_t t, const struct float_histogram *h,
-                           const struct float_histogram **copied_of, const struct float_histogram **copy)
+                           const struct float_histogram **copied_of,
+                           const struct float_histogram **copy)
 {
     const struct promql_selector *s = r->sel;
     if (s->with_times) {
@@ -164,7 +166,9 @@ void stats_only(struct arena *a, struct columns *c)
         if (is_stale_nan(full->sum))
             continue;
         struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
-        *h = (struct float_histogram){ .hint = full->hint, .schema = full->schema, .count = full->count, .sum = full->sum };
+        *h = (struct float_histogram){
+            .hint = full->hint, .schema = full->schema, .count = full->count, .sum = full->sum
+        };
         if (h->hint == RESET_UNKNOWN && prev)
             h->hint = float_histogram_is_reset(a, full, prev) ? RESET_YES : RESET_NO;
         prev = full;
@@ -175,14 +179,18 @@ void stats_only(struct arena *a, struct columns *c)
 struct str selector_function(const struct promql_selector *sel)
 {
     const struct promql_node *n = sel->around;
-    return !n ? STR_EMPTY : n->kind == NODE_CALL ? str_c(n->u.call.fn->name) : promql_aggregation_text(n->u.aggregate.op);
+    return !n                     ? STR_EMPTY
+           : n->kind == NODE_CALL ? str_c(n->u.call.fn->name)
+                                  : promql_aggregation_text(n->u.aggregate.op);
 }
 
-struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel, int64_t mint, int64_t maxt,
-                                   int64_t range_ms)
+struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel,
+                                   int64_t mint, int64_t maxt, int64_t range_ms)
 {
     const struct promql_node *n = sel->around;
-    struct select_hints h = { .step_ms = f->n > 1 ? f->step : 0, .range_ms = range_ms, .mint = mint + 1, .maxt = maxt };
+    struct select_hints h = {
+        .step_ms = f->n > 1 ? f->step : 0, .range_ms = range_ms, .mint = mint + 1, .maxt = maxt
+    };
     h.function = selector_function(sel);
     if (n && n->kind == NODE_AGGREGATE && sel->is_argument) {
         h.by = !n->u.aggregate.without;
@@ -192,7 +200,8 @@ struct select_hints selector_hints(const struct frame *f, const struct promql_se
     return h;
 }
 
-bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                   column_emit *emit, void *arg)
 {
     const struct promql_selector *sel = &n->u.selector;
     struct reader r = { .ev = ev, .f = f, .node = n, .sel = sel, .out = column_new(ev, f->n) };

@@ -15,8 +15,8 @@
 #include <math.h>
 
 #define SCRIPT_FEATURES                                                                            \
-    (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_DELAYED_NAME_REMOVAL | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS | \
-     PROMQL_START_TIMES)
+    (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_DELAYED_NAME_REMOVAL | PROMQL_EXTENDED_RANGES |        \
+     PROMQL_FILL_MODIFIERS | PROMQL_START_TIMES)
 #define SCRIPT_SAMPLES_MAX 10000
 #define EXPECTS_MAX        64
 #define EPSILON            1e-6
@@ -102,7 +102,8 @@ static bool take_ms(struct script *s, struct str *line, int64_t *ms)
 static bool take_keyword(struct script *s, struct str *line, const char *word)
 {
     struct str got = take_word(line);
-    return str_eq_nocase(got, str_c(word)) || script_fail(s, "expected \"%s\", got \"%.*s\"", word, STR_ARG(got));
+    return str_eq_nocase(got, str_c(word)) ||
+           script_fail(s, "expected \"%s\", got \"%.*s\"", word, STR_ARG(got));
 }
 
 /* ---- load ---- */
@@ -114,7 +115,8 @@ struct loaded {
 
 static bool append_line(struct script *s, const struct loaded *loaded, int64_t gap)
 {
-    const struct script_line *l = &loaded->line, *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
+    const struct script_line *l = &loaded->line,
+                             *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
     struct script_series *series = NULL;
     if (starts && starts->n != l->n)
         return script_fail(s, "%zu start times for %zu samples", starts->n, l->n);
@@ -144,7 +146,8 @@ struct classic {
     const struct script_line *count, *sum;
 };
 
-static struct classic *classic_of(struct script *s, struct classic *v, size_t *n, struct labels labels)
+static struct classic *classic_of(struct script *s, struct classic *v, size_t *n,
+                                  struct labels labels)
 {
     for (size_t i = 0; i < *n; i++)
         if (labels_eq(v[i].labels, labels))
@@ -169,19 +172,25 @@ static struct labels classic_labels(struct script *s, struct labels ls, struct s
     return (struct labels){ v, n };
 }
 
-static void collect_classic(struct script *s, const struct loaded *lines, size_t lines_count, struct classic *v, size_t *n)
+static void collect_classic(struct script *s, const struct loaded *lines, size_t lines_count,
+                            struct classic *v, size_t *n)
 {
     for (size_t i = 0; i < lines_count; i++) {
         struct str name = labels_get(lines[i].line.labels, STR("__name__"));
-        static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum") };
+        static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"),
+                                               STR_INIT("_sum") };
         for (size_t k = 0; k < ARRAY_LEN(suffixes); k++) {
             if (!str_ends(name, suffixes[k]))
                 continue;
             double upper = 0;
             bool range = false;
-            if (k == 0 && ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")), &upper, &range) && !range) || isnan(upper)))
+            if (k == 0 &&
+                ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")), &upper, &range) &&
+                  !range) ||
+                 isnan(upper)))
                 continue;
-            struct labels ls = classic_labels(s, lines[i].line.labels, str_sub(name, 0, name.n - suffixes[k].n));
+            struct labels ls =
+                classic_labels(s, lines[i].line.labels, str_sub(name, 0, name.n - suffixes[k].n));
             struct classic *c = classic_of(s, v, n, ls);
             if (k == 1)
                 c->count = &lines[i].line;
@@ -213,12 +222,15 @@ static bool value_at(const struct script_line *l, size_t i, double *v)
 }
 
 /* The histogram of one timestamp; *any false: nothing is known there. */
-static bool convert_step(struct script *s, const struct classic *c, size_t i, bool *any, struct float_histogram *out)
+static bool convert_step(struct script *s, const struct classic *c, size_t i, bool *any,
+                         struct float_histogram *out)
 {
     size_t most = c->buckets_count + 1, n = 0;
-    double *bounds = arena_alloc_array(&s->arena, most, sizeof *bounds), *counts = arena_alloc_array(&s->arena, most, sizeof *counts);
+    double *bounds = arena_alloc_array(&s->arena, most, sizeof *bounds),
+           *counts = arena_alloc_array(&s->arena, most, sizeof *counts);
     double cumulative = 0, count = 0, sum = 0, v, inf_count = 0;
-    bool has_inf = false, stale = false, has_count = value_at(c->count, i, &count), has_sum = value_at(c->sum, i, &sum);
+    bool has_inf = false, stale = false, has_count = value_at(c->count, i, &count),
+         has_sum = value_at(c->sum, i, &sum);
     *any = has_count || has_sum;
     stale = (has_count && is_stale_nan(count)) || (has_sum && is_stale_nan(sum));
     for (size_t k = 0; k < c->buckets_count; k++) {
@@ -245,8 +257,12 @@ static bool convert_step(struct script *s, const struct classic *c, size_t i, bo
     counts[n] = total - cumulative;
     struct histogram_span *span = ARENA_NEW(&s->arena, struct histogram_span);
     *span = (struct histogram_span){ 0, u32_from_size(n + 1) };
-    *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = total, .sum = sum,
-                                     .positive = { span, 1, counts, n + 1 }, .custom_values = bounds, .custom_values_count = n };
+    *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                     .count = total,
+                                     .sum = sum,
+                                     .positive = { span, 1, counts, n + 1 },
+                                     .custom_values = bounds,
+                                     .custom_values_count = n };
     if (stale)
         out->sum = stale_nan();
     float_histogram_compact(&s->arena, out);
@@ -306,7 +322,9 @@ static bool run_load(struct script *s, struct str rest, bool nhcb)
         size_t at = 0;
         while (at < n && !labels_eq(lines[at].line.labels, l.labels))
             at++;
-        lines[at] = (struct loaded){ l, labels_eq(starts.labels, l.labels) ? starts : (struct script_line){ .n = 0 } };
+        lines[at] = (struct loaded){ l, labels_eq(starts.labels, l.labels)
+                                            ? starts
+                                            : (struct script_line){ .n = 0 } };
         starts = (struct script_line){ .n = 0 };
         n += at == n;
     }
@@ -359,8 +377,9 @@ static bool read_expect(struct script *s, struct block *b, struct str rest)
         return ok || script_fail(s, "bad string %.*s", STR_ARG(rest));
     } else if (str_eq(what, STR("range"))) {
         b->range_vector = true;
-        return take_keyword(s, &rest, "vector") && take_keyword(s, &rest, "from") && take_ms(s, &rest, &b->vector_from) &&
-               take_keyword(s, &rest, "to") && take_ms(s, &rest, &b->to) && take_keyword(s, &rest, "step") &&
+        return take_keyword(s, &rest, "vector") && take_keyword(s, &rest, "from") &&
+               take_ms(s, &rest, &b->vector_from) && take_keyword(s, &rest, "to") &&
+               take_ms(s, &rest, &b->to) && take_keyword(s, &rest, "step") &&
                take_ms(s, &rest, &b->step);
     } else {
         return script_fail(s, "unknown expectation \"%.*s\"", STR_ARG(what));
@@ -372,7 +391,8 @@ static bool read_result_line(struct script *s, struct block *b, struct str line)
 {
     ARENA_RESERVE(&s->arena, b->lines, b->lines_capacity, b->lines_count + 1);
     struct err err = { 0 };
-    return script_line_parse(&s->arena, line, &b->lines[b->lines_count++], &err) || script_fail(s, "%s", err.text);
+    return script_line_parse(&s->arena, line, &b->lines[b->lines_count++], &err) ||
+           script_fail(s, "%s", err.text);
 }
 
 static bool read_block(struct script *s, struct block *b)
@@ -386,9 +406,12 @@ static bool read_block(struct script *s, struct block *b)
                 return false;
             continue;
         }
-        if (str_eq(word, STR("expected_fail_message")) || str_eq(word, STR("expected_fail_regexp"))) {
+        if (str_eq(word, STR("expected_fail_message")) ||
+            str_eq(word, STR("expected_fail_regexp"))) {
             b->fail.n = 0;
-            b->fail.v[b->fail.n++] = (struct expect){ str_eq(word, STR("expected_fail_message")) ? EXPECT_MESSAGE : EXPECT_REGEX, rest };
+            b->fail.v[b->fail.n++] = (struct expect){
+                str_eq(word, STR("expected_fail_message")) ? EXPECT_MESSAGE : EXPECT_REGEX, rest
+            };
             return true;
         }
         if (rest.n == 0 && parse_number_text(word, &v)) {
@@ -437,12 +460,14 @@ static bool text_fits(const struct expect *e, struct str text)
 static bool note_fits(const struct expect *e, struct str text)
 {
     size_t end = str_find(text, STR(", from buckets ")), place = str_rfind_byte(text, '(');
-    if (end == STR_NPOS && place != STR_NPOS && str_eq(str_trim_set(str_from(text, place + 1), STR("0123456789:")), STR(")")))
+    if (end == STR_NPOS && place != STR_NPOS &&
+        str_eq(str_trim_set(str_from(text, place + 1), STR("0123456789:")), STR(")")))
         end = place - 1;
     return text_fits(e, text) || (end != STR_NPOS && text_fits(e, str_sub(text, 0, end)));
 }
 
-static bool check_notes(const struct expects *want, bool none, const struct str_list *got, const char *what, struct buf *why)
+static bool check_notes(const struct expects *want, bool none, const struct str_list *got,
+                        const char *what, struct buf *why)
 {
     if (none && got->n)
         return mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[0]));
@@ -451,7 +476,8 @@ static bool check_notes(const struct expects *want, bool none, const struct str_
         for (size_t k = 0; k < got->n; k++)
             found |= note_fits(&want->v[i], got->v[k]);
         if (!found)
-            return mismatch(why, "expected %s \"%.*s\", got %zu: %.*s", what, STR_ARG(want->v[i].text), got->n,
+            return mismatch(why, "expected %s \"%.*s\", got %zu: %.*s", what,
+                            STR_ARG(want->v[i].text), got->n,
                             STR_ARG(got->n ? got->v[0] : STR_EMPTY));
     }
     for (size_t k = 0; want->n && k < got->n; k++) {
@@ -482,7 +508,8 @@ static bool sides_near(const struct float_side *a, const struct float_side *b)
     return true;
 }
 
-static bool histograms_near(struct script *s, const struct script_item *want, const struct float_histogram *got)
+static bool histograms_near(struct script *s, const struct script_item *want,
+                            const struct float_histogram *got)
 {
     struct float_histogram a, b;
     float_histogram_copy(&s->arena, want->h, &a);
@@ -496,8 +523,9 @@ static bool histograms_near(struct script *s, const struct script_item *want, co
             return false;
     if (want->hint_stated && a.hint != b.hint)
         return false;
-    return a.zero_threshold == b.zero_threshold && near(a.zero_count, b.zero_count) && near(a.count, b.count) &&
-           near(a.sum, b.sum) && sides_near(&a.positive, &b.positive) && sides_near(&a.negative, &b.negative);
+    return a.zero_threshold == b.zero_threshold && near(a.zero_count, b.zero_count) &&
+           near(a.count, b.count) && near(a.sum, b.sum) && sides_near(&a.positive, &b.positive) &&
+           sides_near(&a.negative, &b.negative);
 }
 
 static void show_sample(struct buf *out, bool there, const struct float_histogram *h, double v)
@@ -511,7 +539,8 @@ static void show_sample(struct buf *out, bool there, const struct float_histogra
 }
 
 /* The sample of series p at t against an item (NULL: none is expected). */
-static bool check_point(struct script *s, const struct promql_series *p, int64_t t, const struct script_item *want, struct buf *why)
+static bool check_point(struct script *s, const struct promql_series *p, int64_t t,
+                        const struct script_item *want, struct buf *why)
 {
     size_t i = 0, k = 0;
     while (i < p->n && p->t[i] != t)
@@ -531,7 +560,8 @@ static bool check_point(struct script *s, const struct promql_series *p, int64_t
     mismatch(why, " at %lld: want ", (long long)t);
     show_sample(why, want && !want->omitted, want ? want->h : NULL, want ? want->v : 0);
     buf_c(why, ", got ");
-    show_sample(why, has_float || has_histogram, !has_float && has_histogram ? p->h[k] : NULL, has_float ? p->v[i] : 0);
+    show_sample(why, has_float || has_histogram, !has_float && has_histogram ? p->h[k] : NULL,
+                has_float ? p->v[i] : 0);
     return false;
 }
 
@@ -551,7 +581,8 @@ static bool mismatch_of(struct buf *why, const char *what, struct labels ls)
     return false;
 }
 
-static bool check_vector(struct script *s, const struct block *b, const struct promql_result *r, int64_t t, bool ordered, struct buf *why)
+static bool check_vector(struct script *s, const struct block *b, const struct promql_result *r,
+                         int64_t t, bool ordered, struct buf *why)
 {
     size_t present = 0;
     for (size_t i = 0; i < r->n; i++) {
@@ -583,7 +614,8 @@ static bool check_vector(struct script *s, const struct block *b, const struct p
     return true;
 }
 
-static bool check_matrix(struct script *s, const struct block *b, const struct promql_result *r, struct buf *why)
+static bool check_matrix(struct script *s, const struct block *b, const struct promql_result *r,
+                         struct buf *why)
 {
     int64_t from = b->range_vector ? b->vector_from : b->from;
     size_t steps = b->step > 0 ? (size_t)((b->to - from) / b->step) + 1 : 1, expected = 0;
@@ -614,16 +646,19 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
     return true;
 }
 
-static bool check_result(struct script *s, const struct block *b, const struct promql_result *r, struct buf *why)
+static bool check_result(struct script *s, const struct block *b, const struct promql_result *r,
+                         struct buf *why)
 {
     if (b->is_range)
         return check_matrix(s, b, r, why);
     if (b->string_expected || r->type == PROMQL_STRING)
         return (b->string_expected && r->type == PROMQL_STRING && str_eq(r->string, b->string)) ||
-               mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(b->string), STR_ARG(r->string));
+               mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(b->string),
+                        STR_ARG(r->string));
     if (b->scalar_expected || r->type == PROMQL_SCALAR)
         return (b->scalar_expected && r->type == PROMQL_SCALAR && near(b->scalar, r->scalar)) ||
-               mismatch(why, "want scalar %g, got %.*s %g", b->scalar, STR_ARG(promql_type_text(r->type)), r->scalar);
+               mismatch(why, "want scalar %g, got %.*s %g", b->scalar,
+                        STR_ARG(promql_type_text(r->type)), r->scalar);
     if (r->type == PROMQL_MATRIX)
         return check_matrix(s, b, r, why);
     return check_vector(s, b, r, r->t, b->ordered, why);
@@ -635,31 +670,40 @@ static bool check_failure(const struct block *b, const struct outcome *o, struct
         return mismatch(why, "should fail");
     for (size_t i = 0; i < b->fail.n; i++) {
         if (!text_fits(&b->fail.v[i], err_text(&o->err)))
-            return mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text), o->err.text);
+            return mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text),
+                            o->err.text);
     }
     return true;
 }
 
-static bool check_outcome(struct script *s, const struct block *b, const struct outcome *o, struct buf *why)
+static bool check_outcome(struct script *s, const struct block *b, const struct outcome *o,
+                          struct buf *why)
 {
     if (b->fail.n)
         return check_failure(b, o, why);
     if (!o->result)
         return mismatch(why, "failed: %s", o->err.text);
     return check_notes(&b->warn, b->no_warn, &o->result->warnings, "warning", why) &&
-           check_notes(&b->info, b->no_info, &o->result->infos, "info", why) && check_result(s, b, o->result, why);
+           check_notes(&b->info, b->no_info, &o->result->infos, "info", why) &&
+           check_result(s, b, o->result, why);
 }
 
 /* ---- eval: running ---- */
 
-static void run_query(struct script *s, struct str query, int64_t from, int64_t to, int64_t step, bool range, struct outcome *o)
+static void run_query(struct script *s, struct str query, int64_t from, int64_t to, int64_t step,
+                      bool range, struct outcome *o)
 {
     *o = (struct outcome){ 0 };
     struct promql_expr *e = promql_parse(query, SCRIPT_FEATURES, &o->err);
     if (!e)
         return;
-    const struct promql_run run = { .storage = script_store_storage(s->store), .start_ms = from, .end_ms = to, .step_ms = step,
-                                    .is_range = range, .samples_max = SCRIPT_SAMPLES_MAX, .features = SCRIPT_FEATURES };
+    const struct promql_run run = { .storage = script_store_storage(s->store),
+                                    .start_ms = from,
+                                    .end_ms = to,
+                                    .step_ms = step,
+                                    .is_range = range,
+                                    .samples_max = SCRIPT_SAMPLES_MAX,
+                                    .features = SCRIPT_FEATURES };
     if (!promql_run(e, &run, &o->result, &o->err))
         o->result = NULL;
     promql_expr_free(e);
@@ -700,13 +744,16 @@ static bool pinned_text(struct str query, int64_t t, struct buf *out)
     return !unsafe;
 }
 
-static bool as_range_step(struct script *s, const struct block *b, struct str query, int64_t t, enum promql_type type, struct buf *why)
+static bool as_range_step(struct script *s, const struct block *b, struct str query, int64_t t,
+                          enum promql_type type, struct buf *why)
 {
-    static const struct str words[] = { STR_INIT("start()"), STR_INIT("end()"), STR_INIT("range()"), STR_INIT("step()") };
+    static const struct str words[] = { STR_INIT("start()"), STR_INIT("end()"), STR_INIT("range()"),
+                                        STR_INIT("step()") };
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (str_contains(query, words[i]))
             return true;
-    if (b->range_vector || b->string_expected || b->fail.n || type == PROMQL_MATRIX || type == PROMQL_STRING)
+    if (b->range_vector || b->string_expected || b->fail.n || type == PROMQL_MATRIX ||
+        type == PROMQL_STRING)
         return true;
     struct outcome o;
     run_query(s, query, t - 60000, t + 60000, 60000, true, &o);
@@ -729,7 +776,8 @@ static bool as_range_step(struct script *s, const struct block *b, struct str qu
     return ok;
 }
 
-static bool run_instant(struct script *s, const struct block *b, struct str query, int64_t t, struct buf *why)
+static bool run_instant(struct script *s, const struct block *b, struct str query, int64_t t,
+                        struct buf *why)
 {
     struct outcome o;
     run_query(s, query, t, t, 0, false, &o);
@@ -766,8 +814,9 @@ static bool run_eval(struct script *s, struct str rest, struct str verb)
         b.to = b.from;
     } else if (str_eq_nocase(kind, STR("range"))) {
         b.is_range = true;
-        if (!take_keyword(s, &rest, "from") || !take_ms(s, &rest, &b.from) || !take_keyword(s, &rest, "to") ||
-            !take_ms(s, &rest, &b.to) || !take_keyword(s, &rest, "step") || !take_ms(s, &rest, &b.step))
+        if (!take_keyword(s, &rest, "from") || !take_ms(s, &rest, &b.from) ||
+            !take_keyword(s, &rest, "to") || !take_ms(s, &rest, &b.to) ||
+            !take_keyword(s, &rest, "step") || !take_ms(s, &rest, &b.step))
             return false;
         if (b.to < b.from || b.step <= 0)
             return script_fail(s, "bad range");
@@ -799,7 +848,8 @@ static bool run_eval(struct script *s, struct str rest, struct str verb)
     s->counts->passed += ok;
     s->counts->failed += !ok;
     if (!ok)
-        buf_printf(s->report, "line %zu: %.*s: %.*s\n", b.line_number, STR_ARG(b.query), STR_ARG(buf_view(&why)));
+        buf_printf(s->report, "line %zu: %.*s: %.*s\n", b.line_number, STR_ARG(b.query),
+                   STR_ARG(buf_view(&why)));
     buf_deinit(&why);
     return true;
 }
@@ -816,7 +866,8 @@ static bool run_command(struct script *s, struct str line)
         return run_load(s, rest, false);
     if (str_eq_nocase(word, STR("load_with_nhcb")))
         return run_load(s, rest, true);
-    static const struct str evals[] = { STR_INIT("eval"), STR_INIT("eval_fail"), STR_INIT("eval_warn"), STR_INIT("eval_info"),
+    static const struct str evals[] = { STR_INIT("eval"), STR_INIT("eval_fail"),
+                                        STR_INIT("eval_warn"), STR_INIT("eval_info"),
                                         STR_INIT("eval_ordered") };
     for (size_t i = 0; i < ARRAY_LEN(evals); i++)
         if (str_eq_nocase(word, evals[i]))
@@ -824,9 +875,12 @@ static bool run_command(struct script *s, struct str line)
     return script_fail(s, "unknown command \"%.*s\"", STR_ARG(word));
 }
 
-bool testscript_run(struct str text, struct buf *report, struct testscript_counts *counts, struct err *err)
+bool testscript_run(struct str text, struct buf *report, struct testscript_counts *counts,
+                    struct err *err)
 {
-    struct script s = { .text = text, .store = script_store_new(), .report = report, .counts = counts, .err = err };
+    struct script s = {
+        .text = text, .store = script_store_new(), .report = report, .counts = counts, .err = err
+    };
     struct str line;
     bool ok = true;
     arena_init(&s.arena, ARENA_NO_LIMIT);

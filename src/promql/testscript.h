@@ -21,7 +21,8 @@ struct testscript_counts {
 };
 /* Failures are appended to `report`, one line each: "line N: query: what differs". False: the script cannot go on; err has
  * the line. */
-MUST_CHECK bool testscript_run(struct str text, struct buf *report, struct testscript_counts *counts, struct err *err);
+MUST_CHECK bool testscript_run(struct str text, struct buf *report,
+                               struct testscript_counts *counts, struct err *err);
 
 /* ---- series and their samples as a line describes them, here and in unit tests of rules ---- */
 
@@ -41,9 +42,11 @@ struct script_line {
 };
 #define SCRIPT_ITEMS_MAX 1000000
 /* "metric{a=\"b\"} 1 2+1x5 _ stale {{sum:1 count:1}}"; everything in the arena. */
-MUST_CHECK bool script_line_parse(struct arena *a, struct str text, struct script_line *out, struct err *err);
+MUST_CHECK bool script_line_parse(struct arena *a, struct str text, struct script_line *out,
+                                  struct err *err);
 /* The same, but only the first `wanted` samples are kept, and count for the limit: "0x10000000" is how people say "for ever". */
-MUST_CHECK bool script_line_parse_first(struct arena *a, struct str text, size_t wanted, struct script_line *out, struct err *err);
+MUST_CHECK bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
+                                        struct script_line *out, struct err *err);
 /* A histogram as such a line would have it, but for the order of its parts. */
 void script_histogram_write(struct buf *out, const struct float_histogram *h);
 

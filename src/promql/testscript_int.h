@@ -14,7 +14,8 @@ void script_store_free(struct script_store *st);
 struct storage *script_store_storage(struct script_store *st);
 struct script_series;
 struct script_series *script_store_series(struct script_store *st, struct labels ls);
-MUST_CHECK bool script_series_add(struct script_store *st, struct script_series *s, int64_t t, double v,
-                                  const struct float_histogram *h, int64_t start, struct err *err);
+MUST_CHECK bool script_series_add(struct script_store *st, struct script_series *s, int64_t t,
+                                  double v, const struct float_histogram *h, int64_t start,
+                                  struct err *err);
 
 #endif

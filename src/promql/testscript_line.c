@@ -65,14 +65,17 @@ static bool take_number(struct str s, double *v, size_t *used)
     if (i < s.n && (s.p[i] == '+' || s.p[i] == '-'))
         sign = s.p[i++] == '-' ? -1 : 1;
     struct str rest = str_from(s, i);
-    if (rest.n >= 3 && (str_eq_nocase(str_sub(rest, 0, 3), STR("inf")) || str_eq_nocase(str_sub(rest, 0, 3), STR("nan")))) {
+    if (rest.n >= 3 && (str_eq_nocase(str_sub(rest, 0, 3), STR("inf")) ||
+                        str_eq_nocase(str_sub(rest, 0, 3), STR("nan")))) {
         *v = ascii_lower(rest.p[0]) == 'i' ? sign * F64_INF : normal_nan();
         *used = i + 3;
         return true;
     }
     size_t n = 0;
-    while (n < rest.n && (ascii_is_digit(rest.p[n]) || rest.p[n] == '.' || rest.p[n] == '_' || rest.p[n] == 'e' ||
-                          rest.p[n] == 'E' || ((rest.p[n] == '+' || rest.p[n] == '-') && n > 0 && (rest.p[n - 1] | 32) == 'e')))
+    while (n < rest.n &&
+           (ascii_is_digit(rest.p[n]) || rest.p[n] == '.' || rest.p[n] == '_' || rest.p[n] == 'e' ||
+            rest.p[n] == 'E' ||
+            ((rest.p[n] == '+' || rest.p[n] == '-') && n > 0 && (rest.p[n - 1] | 32) == 'e')))
         n++;
     *used = i + n;
     if (n == 0 || !parse_number_text(str_sub(rest, 0, n), v))
@@ -148,8 +151,10 @@ static void one_span(struct cursor *c, struct float_side *side, double *v, size_
 
 static bool hint_value(struct str s, enum counter_reset_hint *hint)
 {
-    static const struct str names[] = { [RESET_UNKNOWN] = STR_INIT("unknown"), [RESET_YES] = STR_INIT("reset"),
-                                        [RESET_NO] = STR_INIT("not_reset"), [RESET_GAUGE] = STR_INIT("gauge") };
+    static const struct str names[] = { [RESET_UNKNOWN] = STR_INIT("unknown"),
+                                        [RESET_YES] = STR_INIT("reset"),
+                                        [RESET_NO] = STR_INIT("not_reset"),
+                                        [RESET_GAUGE] = STR_INIT("gauge") };
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         if (str_eq_nocase(s, names[i])) {
             *hint = (enum counter_reset_hint)i;
@@ -256,7 +261,8 @@ static bool take_histogram(struct cursor *c, struct str item)
     for (size_t i = 0; i <= n && wants_more(c); i++) {
         struct float_histogram *h = ARENA_NEW(c->a, struct float_histogram);
         float_histogram_copy(c->a, &cur, h);
-        if (!push(c, (struct script_item){ .h = h, .hint_stated = first.hint_stated || delta.hint_stated }))
+        if (!push(c, (struct script_item){ .h = h,
+                                           .hint_stated = first.hint_stated || delta.hint_stated }))
             return false;
         struct histogram_notes notes = { 0 };
         if (op == '+' && !float_histogram_add(c->a, &cur, &delta.h, &notes))
@@ -369,13 +375,16 @@ bool script_line_parse(struct arena *a, struct str text, struct script_line *out
     return script_line_parse_first(a, text, SIZE_MAX, out, err);
 }
 
-bool script_line_parse_first(struct arena *a, struct str text, size_t wanted, struct script_line *out, struct err *err)
+bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
+                             struct script_line *out, struct err *err)
 {
     size_t end = metric_end(text);
     *out = (struct script_line){ 0 };
     if (!promql_parse_metric(a, str_sub(text, 0, end), &out->labels, err))
         return false;
-    struct cursor c = { .text = str_from(text, end), .a = a, .out = out, .wanted = wanted, .err = err };
+    struct cursor c = {
+        .text = str_from(text, end), .a = a, .out = out, .wanted = wanted, .err = err
+    };
     if (str_starts(c.text, STR("@st"))) {
         out->is_start_times = true;
         c.text = str_from(c.text, 3);
@@ -424,7 +433,8 @@ static void write_list(struct buf *out, const char *key, const double *v, size_t
 }
 
 /* Lines know one run of buckets: gaps are filled with empty ones. */
-static void write_side(struct buf *out, const char *offset_key, const char *key, const struct float_side *side)
+static void write_side(struct buf *out, const char *offset_key, const char *key,
+                       const struct float_side *side)
 {
     struct buf buckets = { 0 };
     size_t at = 0, n = 0;
@@ -446,7 +456,9 @@ static void write_side(struct buf *out, const char *offset_key, const char *key,
 
 void script_histogram_write(struct buf *out, const struct float_histogram *h)
 {
-    static const char *const hints[] = { [RESET_YES] = "reset", [RESET_NO] = "not_reset", [RESET_GAUGE] = "gauge" };
+    static const char *const hints[] = {
+        [RESET_YES] = "reset", [RESET_NO] = "not_reset", [RESET_GAUGE] = "gauge"
+    };
     struct buf text = { 0 };
     if (h->schema)
         buf_printf(&text, " schema:%d", h->schema);

@@ -63,8 +63,8 @@ static void push_start(int64_t **v, size_t *capacity, size_t n, int64_t start)
     (*v)[n - 1] = start;
 }
 
-bool script_series_add(struct script_store *st, struct script_series *s, int64_t t, double v, const struct float_histogram *h,
-                       int64_t start, struct err *err)
+bool script_series_add(struct script_store *st, struct script_series *s, int64_t t, double v,
+                       const struct float_histogram *h, int64_t start, struct err *err)
 {
     if (s->any && t <= s->last_t)
         return err_set(err, ERR_INVALID, "out of order sample");
@@ -89,7 +89,8 @@ bool script_series_add(struct script_store *st, struct script_series *s, int64_t
 
 /* ---- reading ---- */
 
-static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                      struct err *err)
 {
     (void)err;
     struct script_series *s = container_of(base, struct script_view, base)->s;
@@ -117,7 +118,8 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     out->hst = hst;
     return true;
 }
-static bool view_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool view_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
+                        struct err *err)
 {
     (void)s;
     (void)mint;
@@ -143,8 +145,8 @@ static int series_order(const void *a, const void *b)
     return labels_cmp_prometheus((*x)->labels, (*y)->labels);
 }
 
-static bool q_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **out,
-                     struct err *err)
+static bool q_select(struct querier *base, const struct matchers *ms,
+                     const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     (void)hints;
     (void)err;
@@ -157,11 +159,13 @@ static bool q_select(struct querier *base, const struct matchers *ms, const stru
     set->v = arena_alloc_array(base->arena, st->n + 1, sizeof *set->v);
     for (size_t i = 0; i < st->n; i++)
         if (matchers_match(ms, st->v[i]->labels))
-            set->v[set->n++] = (struct script_view){ .base = { &view_ops, st->v[i]->labels }, .s = st->v[i] };
+            set->v[set->n++] =
+                (struct script_view){ .base = { &view_ops, st->v[i]->labels }, .s = st->v[i] };
     *out = &set->base;
     return true;
 }
-static bool q_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool q_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                     struct strs *out, struct err *err)
 {
     (void)q;
     (void)name;
@@ -171,7 +175,8 @@ static bool q_values(struct querier *q, struct str name, const struct matchers *
     *out = (struct strs){ 0 };
     return true;
 }
-static bool q_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool q_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
+                    struct err *err)
 {
     return q_values(q, STR_EMPTY, ms, limit, out, err);
 }
@@ -179,9 +184,12 @@ static void q_close(struct querier *q)
 {
     (void)q;
 }
-static const struct querier_ops q_ops = { .select = q_select, .label_values = q_values, .label_names = q_names, .close = q_close };
+static const struct querier_ops q_ops = {
+    .select = q_select, .label_values = q_values, .label_names = q_names, .close = q_close
+};
 
-static bool store_querier(struct storage *base, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool store_querier(struct storage *base, struct arena *a, int64_t mint, int64_t maxt,
+                          struct querier **out, struct err *err)
 {
     (void)err;
     struct script_querier *q = ARENA_NEW(a, struct script_querier);
@@ -190,12 +198,14 @@ static bool store_querier(struct storage *base, struct arena *a, int64_t mint, i
     *out = &q->base;
     return true;
 }
-static bool store_appender(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool store_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                           struct err *err)
 {
     (void)st;
     (void)o;
     (void)a;
-    return err_set(err, ERR_UNAVAILABLE, "a test script's store takes samples from its script only");
+    return err_set(err, ERR_UNAVAILABLE,
+                   "a test script's store takes samples from its script only");
 }
 static bool store_start(struct storage *st, int64_t *t)
 {
@@ -203,7 +213,9 @@ static bool store_start(struct storage *st, int64_t *t)
     (void)t;
     return false;
 }
-static const struct storage_ops store_ops = { .querier = store_querier, .appender = store_appender, .start_time = store_start };
+static const struct storage_ops store_ops = { .querier = store_querier,
+                                              .appender = store_appender,
+                                              .start_time = store_start };
 
 struct script_store *script_store_new(void)
 {

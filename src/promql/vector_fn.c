@@ -81,9 +81,12 @@ static double element_math(const struct elements *e, size_t i, double v)
     (void)i;
     return e->math(v);
 }
-bool fn_math(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_math(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
+             void *arg)
 {
-    struct elements e = { .ev = ev, .f = f, .fn = element_math, .math = n->u.call.fn->math, .emit = emit, .arg = arg };
+    struct elements e = {
+        .ev = ev, .f = f, .fn = element_math, .math = n->u.call.fn->math, .emit = emit, .arg = arg
+    };
     return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
 }
 
@@ -92,7 +95,8 @@ static double element_round(const struct elements *e, size_t i, double v)
     double inverse = 1 / (e->a ? e->a[i] : 1);
     return floor(v * inverse + 0.5) / inverse;
 }
-bool fn_round(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_round(struct eval *ev, const struct frame *f, const struct promql_node *n,
+              column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .fn = element_round, .emit = emit, .arg = arg };
     if (n->u.call.args_count > 1 && !(e.a = eval_scalar_new(ev, f, n->u.call.args[1])))
@@ -114,8 +118,8 @@ static bool clamp_one(void *arg, struct column *c)
             c->kind[i] = CELL_NONE;
     return element_one(e, c);
 }
-static bool clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, int min, int max, column_emit *emit,
-                  void *arg)
+static bool clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, int min,
+                  int max, column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .fn = element_clamp, .emit = emit, .arg = arg };
     if (min && !(e.a = eval_scalar_new(ev, f, n->u.call.args[min])))
@@ -124,23 +128,27 @@ static bool clamp(struct eval *ev, const struct frame *f, const struct promql_no
         return false;
     return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, clamp_one, &e);
 }
-bool fn_clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_clamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+              column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 1, 2, emit, arg);
 }
-bool fn_clamp_min(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_clamp_min(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                  column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 1, 0, emit, arg);
 }
-bool fn_clamp_max(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_clamp_max(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                  column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 0, 1, emit, arg);
 }
 
 /* ---- time ---- */
 
-static const char *const date_names[] = { "days_in_month", "day_of_month", "day_of_week", "day_of_year",
-                                          "hour",          "minute",       "month",       "year" };
+static const char *const date_names[] = { "days_in_month", "day_of_month", "day_of_week",
+                                          "day_of_year",   "hour",         "minute",
+                                          "month",         "year" };
 
 static double date_part(int which, double v)
 {
@@ -149,14 +157,22 @@ static double date_part(int which, double v)
     struct civil c;
     civil_from_unix((int64_t)v, 0, 0, &c);
     switch (which) {
-    case 0: return days_in_month(c.year, c.month);
-    case 1: return c.day;
-    case 2: return c.weekday;
-    case 3: return c.yearday;
-    case 4: return c.hour;
-    case 5: return c.minute;
-    case 6: return c.month;
-    default: return (double)c.year;
+    case 0:
+        return days_in_month(c.year, c.month);
+    case 1:
+        return c.day;
+    case 2:
+        return c.weekday;
+    case 3:
+        return c.yearday;
+    case 4:
+        return c.hour;
+    case 5:
+        return c.minute;
+    case 6:
+        return c.month;
+    default:
+        return (double)c.year;
     }
 }
 static double element_date(const struct elements *e, size_t i, double v)
@@ -164,7 +180,8 @@ static double element_date(const struct elements *e, size_t i, double v)
     (void)i;
     return date_part(e->which, v);
 }
-bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
+             void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .fn = element_date, .emit = emit, .arg = arg };
     while (strcmp(date_names[e.which], n->u.call.fn->name) != 0)
@@ -195,14 +212,16 @@ bool fn_pi(struct eval *ev, const struct frame *f, const struct promql_node *n, 
         out[i] = M_PI;
     return true;
 }
-bool fn_query_constant(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool fn_query_constant(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                       double *out)
 {
     const struct promql_run *r = ev->run;
     const char *name = n->u.call.fn->name;
-    int64_t ms = strcmp(name, "start") == 0 ? r->start_ms
-                 : strcmp(name, "end") == 0 ? r->end_ms
+    int64_t ms = strcmp(name, "start") == 0   ? r->start_ms
+                 : strcmp(name, "end") == 0   ? r->end_ms
                  : strcmp(name, "range") == 0 ? r->end_ms - r->start_ms
-                 : r->start_ms == r->end_ms ? 0 : r->step_ms;
+                 : r->start_ms == r->end_ms   ? 0
+                                              : r->step_ms;
     for (size_t i = 0; i < f->n; i++)
         out[i] = (double)ms / 1000;
     return true;
@@ -211,7 +230,8 @@ bool fn_min_max_of(struct eval *ev, const struct frame *f, const struct promql_n
 {
     bool min = strcmp(n->u.call.fn->name, "min_of") == 0;
     double *b = NULL;
-    if (!eval_scalar(ev, f, n->u.call.args[0], out) || !(b = eval_scalar_new(ev, f, n->u.call.args[1])))
+    if (!eval_scalar(ev, f, n->u.call.args[0], out) ||
+        !(b = eval_scalar_new(ev, f, n->u.call.args[1])))
         return false;
     for (size_t i = 0; i < f->n; i++)
         out[i] = min ? math_min(out[i], b[i]) : math_max(out[i], b[i]);
@@ -232,13 +252,16 @@ static bool stamp_steps(void *arg, struct column *c)
             column_set(c, i, (double)frame_time(e->f, i) / 1000);
     return pass_on(e, c);
 }
-bool fn_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                  column_emit *emit, void *arg)
 {
     const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
     struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg };
-    return eval_dropping_names(ev, f, operand, &e.unique, operand->kind == NODE_SELECTOR ? stamp_selected : stamp_steps, &e);
+    return eval_dropping_names(ev, f, operand, &e.unique,
+                               operand->kind == NODE_SELECTOR ? stamp_selected : stamp_steps, &e);
 }
-bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                        column_emit *emit, void *arg)
 {
     const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
     if (operand->kind != NODE_SELECTOR || !(ev->features & PROMQL_START_TIMES))
@@ -248,7 +271,8 @@ bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct pro
 
 /* ---- vector, scalar, absent ---- */
 
-bool fn_vector(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+               column_emit *emit, void *arg)
 {
     struct column *c = column_new(ev, f->n);
     if (!c || !eval_scalar(ev, f, n->u.call.args[0], c->v))
@@ -289,7 +313,8 @@ bool fn_scalar(struct eval *ev, const struct frame *f, const struct promql_node 
 /* Orders pointers to the matchers of one selector by label name, and then by position. */
 static int by_name_and_position(const void *x, const void *y)
 {
-    const struct matcher *a = *(const struct matcher *const *)x, *b = *(const struct matcher *const *)y;
+    const struct matcher *a = *(const struct matcher *const *)x,
+                         *b = *(const struct matcher *const *)y;
     int order = str_cmp(a->name, b->name);
     return order != 0 ? order : (a > b) - (a < b);
 }
@@ -318,15 +343,16 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
         equalities += m->op == MATCH_EQ;
         if (i + 1 < ms->n && str_eq(sorted[i + 1]->name, m->name))
             continue;
-        if (m->op == MATCH_EQ && equalities == 1 && m->value.n > 0 && !str_eq(m->name, STR("__name__")))
+        if (m->op == MATCH_EQ && equalities == 1 && m->value.n > 0 &&
+            !str_eq(m->name, STR("__name__")))
             labels[count++] = (struct label){ m->name, m->value };
         equalities = 0;
     }
     return (struct labels){ labels, count };
 }
 
-static bool emit_absent(struct eval *ev, const struct frame *f, const struct promql_node *n, const uint8_t *any,
-                        column_emit *emit, void *arg)
+static bool emit_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                        const uint8_t *any, column_emit *emit, void *arg)
 {
     struct column *c = column_new(ev, f->n);
     size_t cells = 0;
@@ -354,7 +380,8 @@ static bool mark_cells(void *arg, struct column *c)
         m->any[i] |= c->kind[i];
     return true;
 }
-bool fn_absent(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
+               column_emit *emit, void *arg)
 {
     struct marks m = { .f = f, .any = eval_alloc(ev, f->n, 1) };
     size_t before = ev->samples;
@@ -378,12 +405,13 @@ static bool mark_windows(void *arg, const struct range_series *s)
     }
     return true;
 }
-bool fn_absent_over_time(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_absent_over_time(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                         column_emit *emit, void *arg)
 {
     const struct promql_node *r = promql_unparen(n->u.call.args[0]);
     struct marks m = { f, eval_alloc(ev, f->n, 1), range_place(r), range_length(r) };
-    return extended_check(ev, n->u.call.fn->name, m.place) && m.any && range_each(ev, f, r, mark_windows, &m) &&
-           emit_absent(ev, f, n, m.any, emit, arg);
+    return extended_check(ev, n->u.call.fn->name, m.place) && m.any &&
+           range_each(ev, f, r, mark_windows, &m) && emit_absent(ev, f, n, m.any, emit, arg);
 }
 
 /* ---- histograms: one number each ---- */
@@ -421,7 +449,8 @@ static bool moment_one(void *arg, struct column *c)
         c->labels = labels_drop(ev, c->labels, STR("__name__"));
     return uniqueness_check(ev, &m->unique, c, n) && m->emit(m->arg, c);
 }
-bool fn_histogram_value(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_histogram_value(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                        column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg, .name = n->u.call.fn->name };
     return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, moment_one, &e);
@@ -434,7 +463,7 @@ struct bucket_series {
     const struct column *c;
 };
 struct bucket_group {
-    struct labels labels; /* without le */
+    struct labels labels;    /* without le */
     struct bucket_series *v; /* in ascending order of their bounds */
     size_t n, capacity;
     const struct column *native; /* of the same labels */
@@ -472,8 +501,8 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
     double upper;
     if (!num_parse_f64(le, &upper, NULL)) {
         struct str metric = ev->delayed ? metric_name(c->labels) : STR_EMPTY;
-        note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %s%.*s", note_quoted(ev, le),
-                     STR_ARG(note_metric(ev, metric)));
+        note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %s%.*s",
+                     note_quoted(ev, le), STR_ARG(note_metric(ev, metric)));
         return true;
     }
     struct bucket_group *b = bucket_group(g, c);
@@ -567,7 +596,8 @@ static double native_value(struct bucket_call *k, struct str metric, size_t i,
     return e.value;
 }
 
-static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *b, struct str label, struct str value)
+static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *b, struct str label,
+                              struct str value)
 {
     struct eval *ev = k->g.ev;
     struct column *out = column_new(ev, k->g.f->n);
@@ -576,7 +606,8 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
     if (!out)
         return false;
     for (size_t i = 0; i < k->g.f->n; i++) {
-        const struct float_histogram *h = b->native && b->native->kind[i] == CELL_HISTOGRAM ? b->native->h[i] : NULL;
+        const struct float_histogram *h =
+            b->native && b->native->kind[i] == CELL_HISTOGRAM ? b->native->h[i] : NULL;
         size_t n = buckets_at(b, i, k->scratch);
         if (h && n) {
             note_warning(ev, k->g.at, "vector contains a mix of classic and native histograms%.*s",
@@ -596,7 +627,8 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
     if (label.n)
         out->labels = labels_set(ev, out->labels, label, value);
     column_drop_name(ev, out);
-    return uniqueness_check(ev, &k->unique, out, k->g.f->n) && eval_count(ev, cells) && k->emit(k->arg, out);
+    return uniqueness_check(ev, &k->unique, out, k->g.f->n) && eval_count(ev, cells) &&
+           k->emit(k->arg, out);
 }
 
 static bool bucket_call_begin(struct bucket_call *k, const struct promql_node *operand)
@@ -631,10 +663,13 @@ static bool bucket_call_all(struct bucket_call *k, struct str label, struct str 
     return ok;
 }
 
-bool fn_histogram_quantile(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_histogram_quantile(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                           column_emit *emit, void *arg)
 {
     struct promql_node *const *args = n->u.call.args;
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[1]->start }, .emit = emit, .arg = arg };
+    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[1]->start },
+                             .emit = emit,
+                             .arg = arg };
     bool ok = (k.q = eval_scalar_new(ev, f, args[0])) != NULL && bucket_call_begin(&k, args[1]);
     if (ok)
         warn_quantile(ev, k.q, f->n, args[0]->start);
@@ -648,13 +683,15 @@ static struct str quantile_label(struct eval *ev, double q)
     struct buf b = { 0 };
     num_write_f64(&b, q, 'g', -1);
     struct str s = buf_view(&b);
-    if (!isnan(q) && !isinf(q) && str_find_byte(s, '.') == STR_NPOS && str_find_byte(s, 'e') == STR_NPOS)
+    if (!isnan(q) && !isinf(q) && str_find_byte(s, '.') == STR_NPOS &&
+        str_find_byte(s, 'e') == STR_NPOS)
         buf_c(&b, ".0");
     return arena_str_take(ev->a, &b);
 }
 
 /* A copy with the cells of the steps [from, to) only. */
-static struct column *column_between(struct eval *ev, const struct column *whole, size_t n, size_t from, size_t to)
+static struct column *column_between(struct eval *ev, const struct column *whole, size_t n,
+                                     size_t from, size_t to)
 {
     struct column *c = column_keep(ev, whole, n);
     for (size_t i = 0; c && i < n; i++)
@@ -679,7 +716,8 @@ static bool quantiles_one(struct bucket_call *k, struct str label, const double 
         if (!v)
             return false;
         for (size_t x = 0; x < cut.n; x++) {
-            v[x] = (struct bucket_series){ cut.v[x].upper, column_between(ev, cut.v[x].c, n, from, to) };
+            v[x] = (struct bucket_series){ cut.v[x].upper,
+                                           column_between(ev, cut.v[x].c, n, from, to) };
             if (!v[x].c)
                 return false;
         }
@@ -693,11 +731,14 @@ static bool quantiles_one(struct bucket_call *k, struct str label, const double 
     return true;
 }
 
-bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                            column_emit *emit, void *arg)
 {
     struct promql_node *const *args = n->u.call.args;
     struct str label = string_arg(n, 1);
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[0]->start }, .emit = emit, .arg = arg };
+    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[0]->start },
+                             .emit = emit,
+                             .arg = arg };
     bool ok = bucket_call_begin(&k, args[0]);
     if (ok && !label_name_is_utf8(label))
         ok = eval_fail(ev, "invalid label name \"%.*s\"", STR_ARG(label));
@@ -714,11 +755,15 @@ bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct
     return ok;
 }
 
-bool fn_histogram_fraction(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool fn_histogram_fraction(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                           column_emit *emit, void *arg)
 {
     struct promql_node *const *args = n->u.call.args;
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[2]->start }, .emit = emit, .arg = arg };
-    bool ok = (k.lower = eval_scalar_new(ev, f, args[0])) != NULL && (k.upper = eval_scalar_new(ev, f, args[1])) != NULL &&
+    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[2]->start },
+                             .emit = emit,
+                             .arg = arg };
+    bool ok = (k.lower = eval_scalar_new(ev, f, args[0])) != NULL &&
+              (k.upper = eval_scalar_new(ev, f, args[1])) != NULL &&
               bucket_call_begin(&k, args[2]) && bucket_call_all(&k, STR_EMPTY, STR_EMPTY);
     bucket_call_end(&k);
     return ok;

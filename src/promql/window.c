@@ -59,7 +59,8 @@ static void drop_stale(struct columns *c)
 
 #define POLL_SAMPLES 65536 /* between two looks at whether to go on */
 
-static bool each_of_selector(struct eval *ev, const struct frame *f, const struct promql_node *n, range_visit *visit, void *arg)
+static bool each_of_selector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                             range_visit *visit, void *arg)
 {
     const struct promql_selector *sel = &n->u.matrix.selector->u.selector;
     int64_t first, last;
@@ -85,8 +86,15 @@ static bool each_of_selector(struct eval *ev, const struct frame *f, const struc
         if (sel->stats_only && c.hn)
             stats_only(columns_arena(&c), &c);
         drop_stale(&c);
-        const struct range_series rs = { .labels = s->labels, .t = c.t, .v = c.v, .n = c.n, .ht = c.ht, .h = c.h,
-                                         .hn = c.hn, .st = c.st, .hst = c.hst };
+        const struct range_series rs = { .labels = s->labels,
+                                         .t = c.t,
+                                         .v = c.v,
+                                         .n = c.n,
+                                         .ht = c.ht,
+                                         .h = c.h,
+                                         .hn = c.hn,
+                                         .st = c.st,
+                                         .hst = c.hst };
         ok = visit(arg, &rs);
     }
     columns_deinit(&c);
@@ -103,7 +111,8 @@ static struct float_histogram *forget_reset(struct eval *ev, const struct float_
     return out;
 }
 
-static bool each_of_subquery(struct eval *ev, const struct frame *f, const struct promql_node *n, range_visit *visit, void *arg)
+static bool each_of_subquery(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                             range_visit *visit, void *arg)
 {
     struct frame sub;
     struct vector vec = { 0 };
@@ -125,15 +134,22 @@ static bool each_of_subquery(struct eval *ev, const struct frame *f, const struc
             else if (col->kind[i] == CELL_HISTOGRAM)
                 columns_push_histogram(&c, frame_time(&sub, i), forget_reset(ev, col->h[i]));
         }
-        const struct range_series rs = { .labels = col->labels, .drop_name = col->drop_name, .t = c.t, .v = c.v, .n = c.n,
-                                         .ht = c.ht, .h = c.h, .hn = c.hn };
+        const struct range_series rs = { .labels = col->labels,
+                                         .drop_name = col->drop_name,
+                                         .t = c.t,
+                                         .v = c.v,
+                                         .n = c.n,
+                                         .ht = c.ht,
+                                         .h = c.h,
+                                         .hn = c.hn };
         ok = eval_poll(ev) && visit(arg, &rs);
     }
     columns_deinit(&c);
     return ok;
 }
 
-bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n, range_visit *visit, void *arg)
+bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                range_visit *visit, void *arg)
 {
     n = promql_unparen(n);
     if (n->kind == NODE_MATRIX)
@@ -191,7 +207,8 @@ static bool find_spans(struct range_call *c, const struct range_series *s)
 }
 
 /* One window after the other. */
-static bool call_steps(struct range_call *c, const struct range_series *s, size_t *held, size_t *cells)
+static bool call_steps(struct range_call *c, const struct range_series *s, size_t *held,
+                       size_t *cells)
 {
     struct eval *ev = c->ev;
     const struct frame *f = c->frame;
@@ -214,10 +231,19 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
         *held = n + hn > *held ? n + hn : *held;
         eval_looked_at(ev, f, i, n + hn);
         const struct window w = {
-            .t = n ? s->t + a : NULL, .v = n ? s->v + a : NULL, .n = n, .first = a,
-            .ht = hn ? s->ht + ha : NULL, .h = hn ? s->h + ha : NULL, .hn = hn, .h_first = ha,
-            .st = s->st ? s->st + a : NULL, .hst = s->hst ? s->hst + ha : NULL,
-            .start = start, .end = end, .now = frame_time(f, i),
+            .t = n ? s->t + a : NULL,
+            .v = n ? s->v + a : NULL,
+            .n = n,
+            .first = a,
+            .ht = hn ? s->ht + ha : NULL,
+            .h = hn ? s->h + ha : NULL,
+            .hn = hn,
+            .h_first = ha,
+            .st = s->st ? s->st + a : NULL,
+            .hst = s->hst ? s->hst + ha : NULL,
+            .start = start,
+            .end = end,
+            .now = frame_time(f, i),
         };
         struct point out = { CELL_NONE, 0, NULL };
         c->step = i;
@@ -232,7 +258,8 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
         if (out.kind == CELL_FLOAT) {
             c->out->kind[i] = CELL_FLOAT;
             memcpy(&c->out->v[i], &out.v, sizeof out.v);
-        } else if (out.kind == CELL_HISTOGRAM && !column_set_histogram(ev, c->out, f->n, i, out.h)) {
+        } else if (out.kind == CELL_HISTOGRAM &&
+                   !column_set_histogram(ev, c->out, f->n, i, out.h)) {
             return false;
         }
         *cells += out.kind != CELL_NONE;
@@ -278,9 +305,12 @@ static bool call_series(void *arg, const struct range_series *s)
     return uniqueness_check(ev, &c->unique, c->out, n) && c->emit(c->emit_arg, c->out);
 }
 
-bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
+bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                     column_emit *emit, void *arg)
 {
-    struct range_call c = { .ev = ev, .frame = f, .node = n, .fn = n->u.call.fn, .emit = emit, .emit_arg = arg };
+    struct range_call c = {
+        .ev = ev, .frame = f, .node = n, .fn = n->u.call.fn, .emit = emit, .emit_arg = arg
+    };
     for (size_t i = 0; i < n->u.call.args_count; i++) {
         const struct promql_node *a = n->u.call.args[i];
         if (a->type == PROMQL_MATRIX)

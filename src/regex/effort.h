@@ -12,7 +12,8 @@
 #include <stdint.h>
 
 #define REGEX_EFFORT_MAX 500000
-#define REGEX_STEPS_MAX  50000000 /* an everyday expression over megabytes, or the longest one over most of a kilobyte */
+#define REGEX_STEPS_MAX                                                                            \
+    50000000 /* an everyday expression over megabytes, or the longest one over most of a kilobyte */
 
 size_t regex_effort(const struct regex *re); /* of NULL: 0 */
 /* Adds its effort to *spent. ERR_LIMIT once that is above REGEX_EFFORT_MAX. */

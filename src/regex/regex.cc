@@ -33,7 +33,7 @@ extern "C" {
 using re2::StringPiece;
 
 struct regex {
-    std::atomic<unsigned> refs{1};
+    std::atomic<unsigned> refs{ 1 };
     unsigned flags = 0;
     std::string text;
     std::string program; /* what RE2 is given */
@@ -159,7 +159,8 @@ bool prepare(struct regex *re, struct str text, struct err *err)
         const auto size = static_cast<size_t>(re->automaton->ProgramSize());
         re->effort += size - std::min(size, 4 * text.n);
     }
-    re->effort = std::min<size_t>(re->effort, REGEX_EFFORT_MAX); /* one that is compiled may be used */
+    re->effort =
+        std::min<size_t>(re->effort, REGEX_EFFORT_MAX); /* one that is compiled may be used */
     re->matches_empty = regex_match(re, STR_EMPTY);
     return true;
 }
@@ -242,11 +243,13 @@ bool find_valid(const struct regex *re, struct str s, size_t at, struct str *gro
 }
 
 /* `fixed` is what repair() made of s. */
-bool find(const struct regex *re, struct str s, const struct repaired &fixed, size_t at, struct str *groups, size_t count)
+bool find(const struct regex *re, struct str s, const struct repaired &fixed, size_t at,
+          struct str *groups, size_t count)
 {
     if (fixed.origin.empty())
         return find_valid(re, s, at, groups, count);
-    auto from = std::lower_bound(fixed.origin.begin(), fixed.origin.end(), at) - fixed.origin.begin();
+    auto from =
+        std::lower_bound(fixed.origin.begin(), fixed.origin.end(), at) - fixed.origin.begin();
     if (!find_valid(re, view(fixed.text), static_cast<size_t>(from), groups, count))
         return false;
     for (size_t i = 0; i < count; i++) {
@@ -274,7 +277,8 @@ size_t number_of(struct str name)
 }
 
 /* The text a reference stands for: of that number, or of the first group of that name that took part. */
-struct str group_text(const struct regex *re, struct str name, const struct str *groups, size_t count)
+struct str group_text(const struct regex *re, struct str name, const struct str *groups,
+                      size_t count)
 {
     size_t number = number_of(name);
     if (number != SIZE_MAX)
@@ -379,7 +383,8 @@ size_t regex_groups_count(const struct regex *re)
     return built(re)->names.size();
 }
 
-bool regex_find(const struct regex *re, struct str s, size_t at, struct str *groups, size_t groups_count)
+bool regex_find(const struct regex *re, struct str s, size_t at, struct str *groups,
+                size_t groups_count)
 {
     built(re);
     if (!re->automaton->ok() || at > s.n)
@@ -394,8 +399,8 @@ bool regex_find(const struct regex *re, struct str s, size_t at, struct str *gro
     return find(re, s, fixed, at, groups, known);
 }
 
-void regex_expand(const struct regex *re, struct str replacement, const struct str *groups, size_t groups_count,
-                  struct buf *out)
+void regex_expand(const struct regex *re, struct str replacement, const struct str *groups,
+                  size_t groups_count, struct buf *out)
 {
     built(re);
     struct str rest = replacement;
@@ -420,7 +425,8 @@ void regex_expand(const struct regex *re, struct str replacement, const struct s
 }
 
 /* As Go does it: an empty match right behind another match is not replaced, and the search always moves on. */
-void regex_replace_all(const struct regex *re, struct str s, struct str replacement, struct buf *out)
+void regex_replace_all(const struct regex *re, struct str s, struct str replacement,
+                       struct buf *out)
 {
     struct str few[16];
     std::vector<struct str> many;
@@ -435,7 +441,8 @@ void regex_replace_all(const struct regex *re, struct str s, struct str replacem
     struct repaired fixed;
     repair(s, &fixed);
     size_t copied = 0, at = 0;
-    while (at <= s.n && re->automaton->ok() && !out->overflow && find(re, s, fixed, at, groups, count)) {
+    while (at <= s.n && re->automaton->ok() && !out->overflow &&
+           find(re, s, fixed, at, groups, count)) {
         size_t begin = static_cast<size_t>(groups[0].p - s.p), end = begin + groups[0].n;
         buf_str(out, str_sub(s, copied, begin - copied));
         if (end > copied || begin == 0)
@@ -463,7 +470,8 @@ size_t regex_effort(const struct regex *re)
 bool regex_spend(size_t *spent, const struct regex *re, struct err *err)
 {
     *spent += regex_effort(re);
-    return *spent <= REGEX_EFFORT_MAX || err_set(err, ERR_LIMIT, "the regular expressions are too large together");
+    return *spent <= REGEX_EFFORT_MAX ||
+           err_set(err, ERR_LIMIT, "the regular expressions are too large together");
 }
 
 bool regex_spend_attempt(size_t *spent, const struct regex *re, struct err *err)
@@ -478,7 +486,7 @@ uint64_t regex_steps(const struct regex *re, size_t bytes)
         return 0;
     if (re->simple.kind == SIMPLE_NONE)
         return bytes * static_cast<uint64_t>(re->automaton->ProgramSize());
-    return bytes * (uint64_t{1} + re->simple.middle.n); /* regex_find() gives these to RE2, too */
+    return bytes * (uint64_t{ 1 } + re->simple.middle.n); /* regex_find() gives these to RE2, too */
 }
 
 struct str regex_prefix(const struct regex *re)

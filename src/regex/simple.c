@@ -63,7 +63,8 @@ static bool set_multiply(struct parser *p, struct set *left, const struct set *r
     struct set product = { 0 };
     for (size_t i = 0; i < left->n; i++)
         for (size_t j = 0; j < right->n; j++)
-            set_add(p, &product, arena_concat(p->arena, (const struct str[]){ left->v[i], right->v[j] }, 2));
+            set_add(p, &product,
+                    arena_concat(p->arena, (const struct str[]){ left->v[i], right->v[j] }, 2));
     *left = product;
     return true;
 }
@@ -80,8 +81,9 @@ static bool parse_class(struct parser *p, struct set *out)
         p->pos++;
         if (p->pos + 1 < p->text.n && p->text.p[p->pos] == '-') {
             high = p->text.p[p->pos + 1];
-            bool same = (ascii_is_digit(low) && ascii_is_digit(high)) ||
-                        (ascii_is_alpha(low) && ascii_is_alpha(high) && (low >= 'a') == (high >= 'a'));
+            bool same =
+                (ascii_is_digit(low) && ascii_is_digit(high)) ||
+                (ascii_is_alpha(low) && ascii_is_alpha(high) && (low >= 'a') == (high >= 'a'));
             if (!same || high < low)
                 return false;
             p->pos += 2;
@@ -122,7 +124,8 @@ static bool parse_run(struct parser *p, struct str *run)
 
 static bool at_quantifier(const struct parser *p)
 {
-    return p->pos < p->text.n && strchr("*+?{", p->text.p[p->pos]) != NULL && p->text.p[p->pos] != '\0';
+    return p->pos < p->text.n && strchr("*+?{", p->text.p[p->pos]) != NULL &&
+           p->text.p[p->pos] != '\0';
 }
 
 static bool parse_alternatives(struct parser *p, struct set *out);
@@ -243,7 +246,8 @@ static bool has_alternatives(struct str text)
             i++;
             break;
         case '[': /* its end is not worth finding: every '|' behind counts, and every ')' that could end the anchors' group */
-            return str_find_byte(str_from(text, i), '|') != STR_NPOS || str_find_byte(str_from(text, i), ')') != STR_NPOS;
+            return str_find_byte(str_from(text, i), '|') != STR_NPOS ||
+                   str_find_byte(str_from(text, i), ')') != STR_NPOS;
         case '(':
             depth++;
             break;

@@ -18,7 +18,8 @@
  * Fails with ERR_LIMIT if that estimate exceeds REGEX_EFFORT_MAX, and with ERR_INVALID for invalid
  * UTF-8, \C, an unmatched ")" or groups nested too deeply. Other syntax errors are left for RE2 to
  * find. The caller owns out, also after a failure. */
-MUST_CHECK bool regex_translate(struct str pattern, struct buf *out, size_t *effort, struct err *err);
+MUST_CHECK bool regex_translate(struct str pattern, struct buf *out, size_t *effort,
+                                struct err *err);
 
 /* Sets err to ERR_INVALID, "error parsing regexp: <reason>: `<fragment>`". Returns false. */
 bool regex_syntax_error(struct err *err, const char *reason, struct str fragment);

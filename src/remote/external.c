@@ -8,7 +8,9 @@ struct labels labels_with_external(struct arena *a, struct labels ls, struct lab
         return ls;
     struct label *v = arena_alloc_array(a, ls.n + external.n, sizeof *v);
     while (i < ls.n || k < external.n) {
-        int order = i == ls.n ? 1 : k == external.n ? -1 : str_cmp(ls.v[i].name, external.v[k].name);
+        int order = i == ls.n         ? 1
+                    : k == external.n ? -1
+                                      : str_cmp(ls.v[i].name, external.v[k].name);
         v[n++] = order <= 0 ? ls.v[i++] : external.v[k++];
         k += order == 0;
     }

@@ -97,8 +97,8 @@ static void elect(struct election *e, struct str replica, wall_ms since, wall_ms
     e->seen = seen;
 }
 
-enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms now, struct str *elected,
-                               struct buf *news)
+enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica,
+                               wall_ms now, struct str *elected, struct buf *news)
 {
     struct election *e = map_get(&t->clusters, cluster);
     bool is_new = !e;
@@ -135,7 +135,8 @@ void ha_tracker_write(const struct ha_tracker *t, struct buf *out)
         write_record(out, e);
 }
 
-static bool wins(const struct ha_tracker *t, const struct election *mine, struct str replica, wall_ms since, wall_ms seen)
+static bool wins(const struct ha_tracker *t, const struct election *mine, struct str replica,
+                 wall_ms since, wall_ms seen)
 {
     ASSERT(!str_eq(replica, buf_view(&mine->replica))); /* H1 is about rivals */
     int64_t later = seen - mine->seen;
@@ -146,11 +147,13 @@ static bool wins(const struct ha_tracker *t, const struct election *mine, struct
     return str_cmp(replica, buf_view(&mine->replica)) < 0;
 }
 
-static void merge_one(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since, wall_ms seen, wall_ms now)
+static void merge_one(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since,
+                      wall_ms seen, wall_ms now)
 {
     struct election *e = map_get(&t->clusters, cluster);
     seen = seen < now ? seen : now; /* a clock that is ahead keeps nobody elected */
-    if (cluster.n == 0 || replica.n == 0 || cluster.n > HA_NAME_BYTES_MAX || replica.n > HA_NAME_BYTES_MAX || seen < now - FORGET_MS)
+    if (cluster.n == 0 || replica.n == 0 || cluster.n > HA_NAME_BYTES_MAX ||
+        replica.n > HA_NAME_BYTES_MAX || seen < now - FORGET_MS)
         return;
     if (!e) {
         e = election_new(t, cluster, now);

@@ -27,12 +27,13 @@ enum ha_verdict {
     HA_TOO_LONG,
 };
 /* A replica pushes. *elected: who is, valid until the next call. What peers should be told is appended to `news`. */
-enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms now, struct str *elected,
-                               struct buf *news);
+enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica,
+                               wall_ms now, struct str *elected, struct buf *news);
 
 /* All elections as bytes, for peers and for a file. */
 void ha_tracker_write(const struct ha_tracker *t, struct buf *out);
 /* Such bytes from elsewhere. ERR_CORRUPT: what came before the damage is merged. */
-MUST_CHECK bool ha_tracker_merge(struct ha_tracker *t, struct str bytes, wall_ms now, struct err *err);
+MUST_CHECK bool ha_tracker_merge(struct ha_tracker *t, struct str bytes, wall_ms now,
+                                 struct err *err);
 
 #endif

@@ -76,19 +76,22 @@ static bool read_lists(struct str message, struct list l[FIELDS])
             ok = add_span(&f, &l[f.number]);
         else if (f.number == NEGATIVE + DELTAS || f.number == POSITIVE + DELTAS)
             ok = add_varints(&f, &l[f.number]);
-        else if (f.number == NEGATIVE + COUNTS || f.number == POSITIVE + COUNTS || f.number == BOUNDS)
+        else if (f.number == NEGATIVE + COUNTS || f.number == POSITIVE + COUNTS ||
+                 f.number == BOUNDS)
             ok = add_doubles(&f, &l[f.number]);
     }
     return ok && !pb.failed;
 }
 
-static bool collect_lists(struct arena *a, struct str message, struct list l[FIELDS], struct err *err)
+static bool collect_lists(struct arena *a, struct str message, struct list l[FIELDS],
+                          struct err *err)
 {
     if (!read_lists(message, l))
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
     for (size_t i = NEGATIVE; i < FIELDS; i++) {
         if (l[i].n > REMOTE_BUCKETS_MAX)
-            return err_set(err, ERR_LIMIT, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
+            return err_set(err, ERR_LIMIT, "more than %d buckets in one histogram",
+                           REMOTE_BUCKETS_MAX);
         l[i] = (struct list){ .v = arena_alloc_array(a, l[i].n, ITEM_BYTES) };
     }
     return read_lists(message, l);
@@ -122,7 +125,8 @@ static void take_number(const struct pb_field *f, struct histogram_message *m)
     }
 }
 
-bool histogram_message_read(struct arena *a, struct str message, struct histogram_message *out, struct err *err)
+bool histogram_message_read(struct arena *a, struct str message, struct histogram_message *out,
+                            struct err *err)
 {
     struct list l[FIELDS] = { 0 };
     struct pb_reader pb;
@@ -147,7 +151,8 @@ void histogram_message_lower(struct arena *a, struct histogram_message *m)
     if (schema <= HISTOGRAM_SCHEMA_MAX || schema > HISTOGRAM_SCHEMA_STORED_MAX)
         return;
     m->h.schema = m->fh.schema = HISTOGRAM_SCHEMA_MAX; /* the check knows no others */
-    if (m->is_float ? !float_histogram_check(&m->fh, &ignored) : !int_histogram_check(&m->h, &ignored))
+    if (m->is_float ? !float_histogram_check(&m->fh, &ignored)
+                    : !int_histogram_check(&m->h, &ignored))
         return;
     m->h.schema = m->fh.schema = schema;
     if (m->is_float)
@@ -188,7 +193,8 @@ static void write_doubles(struct buf *b, uint32_t number, const double *v, size_
     pb_end(b, at);
 }
 
-void histogram_message_write(struct buf *b, int64_t t, const struct int_histogram *h, const struct float_histogram *fh)
+void histogram_message_write(struct buf *b, int64_t t, const struct int_histogram *h,
+                             const struct float_histogram *fh)
 {
     if (h) {
         pb_write_u64(b, 1, h->count);

@@ -32,7 +32,8 @@ struct asking {
 static void answered(void *arg, const struct http_result *r)
 {
     struct asking *q = arg;
-    q->type = arena_str(q->arena, http_header_get(r->headers, r->headers_count, STR("Content-Type")));
+    q->type =
+        arena_str(q->arena, http_header_get(r->headers, r->headers_count, STR("Content-Type")));
     q->ok = r->arrived && r->status / 100 == 2;
     if (!r->arrived)
         q->err = r->err;
@@ -43,7 +44,8 @@ static void answered(void *arg, const struct http_result *r)
     struct buf shown = { 0 };
     if (http_url_parse(q->arena, q->url, &url, &q->err))
         http_url_write_redacted(&shown, &url);
-    err_set(&q->err, ERR_UNAVAILABLE, "remote server %.*s returned http status %.*s", STR_ARG(buf_view(&shown)), STR_ARG(r->status_text));
+    err_set(&q->err, ERR_UNAVAILABLE, "remote server %.*s returned http status %.*s",
+            STR_ARG(buf_view(&shown)), STR_ARG(r->status_text));
     buf_deinit(&shown);
 }
 
@@ -64,15 +66,25 @@ static size_t add_headers(struct http_header *v, const struct str_map *more)
 }
 
 /* The body of the answer, and its type. */
-static bool ask(struct remote_querier *q, struct str request, struct buf *body, struct str *type, struct err *err)
+static bool ask(struct remote_querier *q, struct str request, struct buf *body, struct str *type,
+                struct err *err)
 {
     const struct remote_read_config *c = q->o.config;
     struct arena *a = q->base.arena;
     struct asking asking = { .arena = a, .url = c->url };
     struct http_header *headers = arena_alloc_array(a, 4 + c->headers.n, sizeof *headers);
-    struct http_call call = { .method = STR("POST"), .url = c->url, .headers = headers, .headers_count = add_headers(headers, &c->headers),
-                              .body = request, .config = &c->http, .timeout_ms = c->timeout_ms, .response_bytes_max = ANSWER_BYTES_MAX,
-                              .fail_if_cut = true, .body_into = body, .done = answered, .arg = &asking };
+    struct http_call call = { .method = STR("POST"),
+                              .url = c->url,
+                              .headers = headers,
+                              .headers_count = add_headers(headers, &c->headers),
+                              .body = request,
+                              .config = &c->http,
+                              .timeout_ms = c->timeout_ms,
+                              .response_bytes_max = ANSWER_BYTES_MAX,
+                              .fail_if_cut = true,
+                              .body_into = body,
+                              .done = answered,
+                              .arg = &asking };
     struct http_call *const calls[] = { &call };
     if (!http_blocking_run(q->o.http, calls, 1, q->o.stop))
         return err_set(err, ERR_CANCELLED, "the process ends");
@@ -81,7 +93,8 @@ static bool ask(struct remote_querier *q, struct str request, struct buf *body, 
         return true;
     struct str text = str_trim(buf_view(body));
     *err = asking.err;
-    return text.n ? err_set(err, ERR_UNAVAILABLE, "%s: %.*s", asking.err.text, (int)(text.n < ERROR_BYTES_MAX ? text.n : ERROR_BYTES_MAX), text.p)
+    return text.n ? err_set(err, ERR_UNAVAILABLE, "%s: %.*s", asking.err.text,
+                            (int)(text.n < ERROR_BYTES_MAX ? text.n : ERROR_BYTES_MAX), text.p)
                   : false;
 }
 
@@ -95,16 +108,19 @@ static struct str keep(struct remote_querier *q, struct buf *bytes)
     return buf_view(&a->bytes);
 }
 
-static bool read_answer(struct remote_querier *q, const struct read_ask *what, struct str type, struct buf *body, struct series_set **set,
-                        struct err *err)
+static bool read_answer(struct remote_querier *q, const struct read_ask *what, struct str type,
+                        struct buf *body, struct series_set **set, struct err *err)
 {
     struct arena *a = q->base.arena;
     struct buf plain = { 0 };
-    if (str_starts(type, STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")))
-        return read_answer_frames(a, keep(q, body), what, q->o.config->chunked_read_limit, set, err);
+    if (str_starts(type,
+                   STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")))
+        return read_answer_frames(a, keep(q, body), what, q->o.config->chunked_read_limit, set,
+                                  err);
     if (!str_starts(type, STR("application/x-protobuf")))
         return err_set(err, ERR_INVALID, "unsupported content type: %.*s", STR_ARG(type));
-    bool ok = snappy_decode(buf_view(body), ANSWER_BYTES_MAX, &plain, err) && read_answer_samples(a, keep(q, &plain), what, set, err);
+    bool ok = snappy_decode(buf_view(body), ANSWER_BYTES_MAX, &plain, err) &&
+              read_answer_samples(a, keep(q, &plain), what, set, err);
     buf_deinit(&plain);
     return ok;
 }
@@ -120,7 +136,8 @@ static bool nothing(struct series_set *set, struct series **s, struct err *err)
 }
 static const struct series_set_ops nothing_ops = { .next = nothing };
 
-static bool remote_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **set,
+static bool remote_select(struct querier *base, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **set,
                           struct err *err)
 {
     struct remote_querier *q = container_of(base, struct remote_querier, base);
@@ -135,7 +152,8 @@ static bool remote_select(struct querier *base, const struct matchers *ms, const
         return true;
     read_ask_write(&request, &what, mint, maxt, hints);
     snappy_encode(buf_view(&request), &packed);
-    bool ok = ask(q, buf_view(&packed), &body, &type, err) && read_answer(q, &what, type, &body, set, err);
+    bool ok = ask(q, buf_view(&packed), &body, &type, err) &&
+              read_answer(q, &what, type, &body, set, err);
     buf_deinit(&request);
     buf_deinit(&packed);
     buf_deinit(&body);
@@ -143,7 +161,8 @@ static bool remote_select(struct querier *base, const struct matchers *ms, const
 }
 
 /* The protocol has nothing for these. */
-static bool no_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool no_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                      struct strs *out, struct err *err)
 {
     (void)q;
     (void)name;
@@ -154,7 +173,8 @@ static bool no_values(struct querier *q, struct str name, const struct matchers 
     return true;
 }
 
-static bool no_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool no_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
+                     struct err *err)
 {
     return no_values(q, STR_EMPTY, ms, limit, out, err);
 }
@@ -168,11 +188,17 @@ static void remote_close(struct querier *base)
         q->o.closed(q->o.owner);
 }
 
-static const struct querier_ops remote_ops = { .select = remote_select, .label_values = no_values, .label_names = no_names, .close = remote_close };
+static const struct querier_ops remote_ops = { .select = remote_select,
+                                               .label_values = no_values,
+                                               .label_names = no_names,
+                                               .close = remote_close };
 
-struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o, int64_t mint, int64_t maxt)
+struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o,
+                               int64_t mint, int64_t maxt)
 {
     struct remote_querier *q = ARENA_NEW(a, struct remote_querier);
-    *q = (struct remote_querier){ .base = { .ops = &remote_ops, .arena = a, .mint = mint, .maxt = maxt }, .o = *o };
+    *q = (struct remote_querier){
+        .base = { .ops = &remote_ops, .arena = a, .mint = mint, .maxt = maxt }, .o = *o
+    };
     return &q->base;
 }

@@ -13,12 +13,14 @@ struct http_blocking;
 struct remote_querier_options {
     struct http_blocking *http;
     const struct remote_read_config *config;
-    struct labels external;     /* asked for, and removed from the answer, if the configuration says so */
-    const _Atomic bool *stop;   /* NULL: nothing cuts a request short but its time */
+    struct labels
+        external; /* asked for, and removed from the answer, if the configuration says so */
+    const _Atomic bool *stop;    /* NULL: nothing cuts a request short but its time */
     void (*closed)(void *owner); /* may be NULL */
     void *owner;
 };
 /* In the arena; what the options point at outlives it. */
-struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o, int64_t mint, int64_t maxt);
+struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o,
+                               int64_t mint, int64_t maxt);
 
 #endif

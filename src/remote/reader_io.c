@@ -26,7 +26,8 @@ static struct remote_reader *reader_of(struct storage *st)
 }
 
 /* Until when the remote is asked: what the store here has of its own it is not asked for, unless read_recent says so. False: for nothing. */
-static bool remote_end(struct remote_reader *r, const struct remote_read_config *c, int64_t mint, int64_t *maxt)
+static bool remote_end(struct remote_reader *r, const struct remote_read_config *c, int64_t mint,
+                       int64_t *maxt)
 {
     int64_t start;
     if (c->read_recent || !storage_start_time(r->o.local, &start))
@@ -37,22 +38,29 @@ static bool remote_end(struct remote_reader *r, const struct remote_read_config 
 }
 
 /* Queriers of the remotes, with one reference each; how many. */
-static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t mint, int64_t maxt, struct merge_source *out)
+static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t mint, int64_t maxt,
+                           struct merge_source *out)
 {
     size_t n = 0;
     for (size_t i = 0; i < r->n; i++) {
         int64_t end = maxt;
         if (!remote_end(r, &r->v[i], mint, &end))
             continue;
-        const struct remote_querier_options q = { .http = r->http, .config = &r->v[i], .external = r->external, .closed = r->o.release,
-                                                  .owner = r->owner, .stop = r->o.stop };
+        const struct remote_querier_options q = { .http = r->http,
+                                                  .config = &r->v[i],
+                                                  .external = r->external,
+                                                  .closed = r->o.release,
+                                                  .owner = r->owner,
+                                                  .stop = r->o.stop };
         r->o.retain(r->owner);
-        out[n++] = (struct merge_source){ .querier = remote_querier(a, &q, mint, end), .optional = true };
+        out[n++] =
+            (struct merge_source){ .querier = remote_querier(a, &q, mint, end), .optional = true };
     }
     return n;
 }
 
-static bool reader_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool reader_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                           struct querier **out, struct err *err)
 {
     struct remote_reader *r = reader_of(st);
     if (!storage_querier(r->o.local, a, mint, maxt, out, err))
@@ -66,7 +74,8 @@ static bool reader_querier(struct storage *st, struct arena *a, int64_t mint, in
     return true;
 }
 
-static bool reader_appender(struct storage *st, const struct append_options *o, struct appender **out, struct err *err)
+static bool reader_appender(struct storage *st, const struct append_options *o,
+                            struct appender **out, struct err *err)
 {
     return storage_appender(reader_of(st)->o.local, o, out, err);
 }
@@ -76,7 +85,9 @@ static bool reader_start_time(struct storage *st, int64_t *t)
     return storage_start_time(reader_of(st)->o.local, t);
 }
 
-static const struct storage_ops storage_ops = { .querier = reader_querier, .appender = reader_appender, .start_time = reader_start_time };
+static const struct storage_ops storage_ops = { .querier = reader_querier,
+                                                .appender = reader_appender,
+                                                .start_time = reader_start_time };
 
 /* ---- life ---- */
 
@@ -95,7 +106,8 @@ struct storage *remote_reader_storage(struct remote_reader *r)
     return &r->base;
 }
 
-void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n, struct labels external, void *owner)
+void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n,
+                         struct labels external, void *owner)
 {
     r->o.retain(owner);
     lock_take(&r->lock);

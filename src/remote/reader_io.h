@@ -12,7 +12,8 @@
 struct remote_reader;
 struct remote_reader_options {
     struct storage *local;
-    int64_t margin_ms; /* so long after its oldest sample the store here may lack series that others have */
+    int64_t
+        margin_ms; /* so long after its oldest sample the store here may lack series that others have */
     struct str user_agent;
     const _Atomic bool *stop; /* once it is true, queries that wait for a remote fail */
     void (*retain)(void *owner);
@@ -22,6 +23,7 @@ struct remote_reader *remote_reader_new(const struct remote_reader_options *o);
 void remote_reader_free(struct remote_reader *r); /* no querier is open; NULL is fine */
 struct storage *remote_reader_storage(struct remote_reader *r); /* writes go to the one here */
 /* The entries are borrowed from `owner`, of which references are taken. Queriers that are open keep what they have. */
-void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n, struct labels external, void *owner);
+void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n,
+                         struct labels external, void *owner);
 
 #endif

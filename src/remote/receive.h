@@ -30,16 +30,20 @@ struct receiver_options {
     struct metric_registry *registry; /* NULL: nobody looks */
     uint64_t seed;
     bool type_and_unit; /* of version 2.0: type and unit become labels */
-    bool start_zeros;   /* of version 2.0 and OTLP: the start of a counter becomes a sample of 0 before it, if it is newer than what is there */
+    bool
+        start_zeros; /* of version 2.0 and OTLP: the start of a counter becomes a sample of 0 before it, if it is newer than what is there */
     /* Whether all that was committed outlives the process. Senders forget what is acknowledged, so nothing is until then. NULL: it does. */
     bool (*is_on_disk)(void *arg, struct err *err);
     void *disk_arg;
     /* A request whose first series has a cluster and a replica is taken only if this says so; then the replica's label goes. NULL: all are. */
-    bool (*elect)(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *v);
+    bool (*elect)(void *arg, struct str cluster, struct str replica, wall_ms now,
+                  struct write_verdict *v);
     void *elect_arg;
-    int64_t refused_keep_ms; /* so long what is refused is kept for the case that its replica is elected; 0: not at all */
+    int64_t
+        refused_keep_ms; /* so long what is refused is kept for the case that its replica is elected; 0: not at all */
     struct str cluster_label;
-    struct str_list replica_labels; /* the first that the series has; unless it begins with __, all series must have it */
+    struct str_list
+        replica_labels; /* the first that the series has; unless it begins with __, all series must have it */
 };
 struct receiver *receiver_new(const struct receiver_options *o);
 void receiver_free(struct receiver *r);
@@ -51,8 +55,8 @@ struct write_answer {
     uint64_t written[WRITE_KINDS]; /* what was kept; of a 202: what was sent */
     struct str text;               /* what is wrong, a line each; in the arena */
 };
-void receiver_write(struct receiver *r, enum write_version version, struct arena *a, struct str message, wall_ms now,
-                    struct write_answer *out);
+void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
+                    struct str message, wall_ms now, struct write_answer *out);
 /* An empty buffer to unpack a request into, with the memory of an earlier one: fresh pages cost more than the unpacking. */
 struct buf receiver_lend(struct receiver *r);
 void receiver_take_back(struct receiver *r, struct buf *b);
@@ -60,12 +64,14 @@ void receiver_take_back(struct receiver *r, struct buf *b);
 /* OTLP metrics, an ExportMetricsServiceRequest, become series as `otlp` of the configuration says; all or nothing. */
 struct otlp_settings {
     const struct otlp_config *config;
-    int64_t lookback_ms; /* of queries: target_info is written often enough for them; 0: 5 minutes */
-    bool delta;          /* points that say what was added since the last one are kept as they are, else refused */
+    int64_t
+        lookback_ms; /* of queries: target_info is written often enough for them; 0: 5 minutes */
+    bool
+        delta; /* points that say what was added since the last one are kept as they are, else refused */
     bool type_and_unit;
 };
-void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a, struct str message, wall_ms now,
-                         struct write_answer *out);
+void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
+                         struct str message, wall_ms now, struct write_answer *out);
 /* Its JSON form as protobuf, appended. */
 MUST_CHECK bool otlp_from_json(struct arena *a, struct str json, struct buf *out, struct err *err);
 

@@ -55,11 +55,15 @@ struct remote_read_config {
     struct http_client_config http;
 };
 enum otlp_translation {
-    OTLP_UNDERSCORE_WITH_SUFFIXES, OTLP_UNDERSCORE_WITHOUT_SUFFIXES, OTLP_UTF8_WITH_SUFFIXES, OTLP_NO_TRANSLATION,
+    OTLP_UNDERSCORE_WITH_SUFFIXES,
+    OTLP_UNDERSCORE_WITHOUT_SUFFIXES,
+    OTLP_UTF8_WITH_SUFFIXES,
+    OTLP_NO_TRANSLATION,
 };
 struct otlp_config {
-    bool promote_all_resource_attributes, keep_identifying_resource_attributes, convert_histograms_to_nhcb,
-        promote_scope_metadata, label_name_underscore_sanitization, label_name_preserve_multiple_underscores;
+    bool promote_all_resource_attributes, keep_identifying_resource_attributes,
+        convert_histograms_to_nhcb, promote_scope_metadata, label_name_underscore_sanitization,
+        label_name_preserve_multiple_underscores;
     struct str_list promote_resource_attributes, ignore_resource_attributes;
     struct str translation_text;
     enum otlp_translation translation; /* made by otlp_config_finish() */
@@ -70,10 +74,12 @@ extern const struct bind_type remote_write_config_bind, remote_read_config_bind,
 bool remote_header_is_reserved(struct str name);
 
 /* Names are unique, no entry is null, relabeling is compiled for `names`, paths below `base` are absolute. */
-MUST_CHECK bool remote_writes_finish(struct remote_write_config *v, size_t n, enum name_validation names, struct str base,
-                                     struct arena *a, struct err *err);
-MUST_CHECK bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base, struct arena *a,
-                                    struct err *err);
-MUST_CHECK bool otlp_config_finish(struct otlp_config *c, enum name_validation names, struct err *err);
+MUST_CHECK bool remote_writes_finish(struct remote_write_config *v, size_t n,
+                                     enum name_validation names, struct str base, struct arena *a,
+                                     struct err *err);
+MUST_CHECK bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base,
+                                    struct arena *a, struct err *err);
+MUST_CHECK bool otlp_config_finish(struct otlp_config *c, enum name_validation names,
+                                   struct err *err);
 
 #endif

@@ -17,7 +17,8 @@
 
 /* ---- what came ---- */
 
-void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms, uint64_t exemplars, int64_t maxt)
+void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms,
+                             uint64_t exemplars, int64_t maxt)
 {
     int64_t newest = atomic_load_explicit(&s->newest_t, memory_order_relaxed);
     counter_add_shared(&s->stats.in[OUT_FLOAT], floats);
@@ -82,7 +83,8 @@ static void look(void *arg)
 
 /* ---- families ---- */
 
-static void add_family(void *arg, struct str name, enum series_type type, struct str help, struct str unit)
+static void add_family(void *arg, struct str name, enum series_type type, struct str help,
+                       struct str unit)
 {
     family_table_add(arg, name, type, help, unit);
 }
@@ -124,11 +126,15 @@ bool remote_sender_check(const struct remote_write_config *v, size_t n, struct e
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++) {
         write_hash(&hashes[i], &v[i]);
-        ok = tls_check_client_config(&v[i].http, fs_posix(), err) || err_wrap(err, "remote_write[%zu]", i);
+        ok = tls_check_client_config(&v[i].http, fs_posix(), err) ||
+             err_wrap(err, "remote_write[%zu]", i);
         for (size_t k = 0; ok && k < i; k++)
             if (str_eq(buf_view(&hashes[k]), buf_view(&hashes[i]))) {
                 struct str url = far_end_shown_url(v[i].url);
-                ok = err_set(err, ERR_INVALID, "duplicate remote write configs are not allowed, found duplicate for URL: %.*s", STR_ARG(url));
+                ok = err_set(
+                    err, ERR_INVALID,
+                    "duplicate remote write configs are not allowed, found duplicate for URL: %.*s",
+                    STR_ARG(url));
                 mem_free((void *)(uintptr_t)url.p);
             }
     }
@@ -139,7 +145,8 @@ bool remote_sender_check(const struct remote_write_config *v, size_t n, struct e
 }
 
 /* What an entry is known by after a restart: its name, else its URL and how many of those stand before it. */
-static void write_path(struct buf *out, struct str dir, const struct remote_write_config *v, size_t at)
+static void write_path(struct buf *out, struct str dir, const struct remote_write_config *v,
+                       size_t at)
 {
     struct buf key = { 0 };
     size_t before = 0;
@@ -187,15 +194,17 @@ static void forget_others(struct remote_sender *s, const struct entry *entries, 
     for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         bool used = false;
         for (size_t i = 0; i < n; i++)
-            used = used || str_contains(buf_view(&entries[i].path), str_sub(name, 0, 2 * MD5_BYTES));
-        if (!used && !s->o.fs->remove(s->o.fs, PATH("%.*s/%.*s", STR_ARG(s->o.dir), STR_ARG(name)), &ignored))
+            used =
+                used || str_contains(buf_view(&entries[i].path), str_sub(name, 0, 2 * MD5_BYTES));
+        if (!used && !s->o.fs->remove(s->o.fs, PATH("%.*s/%.*s", STR_ARG(s->o.dir), STR_ARG(name)),
+                                      &ignored))
             log_warn("A file of remote write cannot be removed", LOG_ERR(&ignored));
     }
     buf_deinit(&names);
 }
 
-void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n, struct labels external,
-                         void *owner)
+void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n,
+                         struct labels external, void *owner)
 {
     struct far_end **far = mem_alloc_array(n, sizeof(struct far_end *));
     struct entry *entries = mem_alloc_array(n, sizeof *entries);
@@ -215,7 +224,8 @@ void remote_sender_apply(struct remote_sender *s, const struct remote_write_conf
         struct far_end *f = entries[i].was;
         if (!s->applied) {
             progress_read(s->o.fs, buf_view(&entries[i].path), &before[i]);
-        } else if (f && str_eq(f->hash, buf_view(&entries[i].hash)) && labels_eq(f->series.external, external)) {
+        } else if (f && str_eq(f->hash, buf_view(&entries[i].hash)) &&
+                   labels_eq(f->series.external, external)) {
             far[i] = f;
         } else if (f) {
             before[i] = far_end_progress(f);
@@ -230,7 +240,9 @@ void remote_sender_apply(struct remote_sender *s, const struct remote_write_conf
         if (far[i])
             far_end_configure(far[i], &v[i], external, owner);
         else
-            far[i] = far_end_new(s, &v[i], external, owner, v[i].name.n ? v[i].name : str_sub(hash, 0, 6), hash, path, &before[i]);
+            far[i] =
+                far_end_new(s, &v[i], external, owner,
+                            v[i].name.n ? v[i].name : str_sub(hash, 0, 6), hash, path, &before[i]);
         if (!str_eq(far[i]->file.path, path)) {
             progress_close(&far[i]->file);
             progress_open(&far[i]->file, s->o.fs, path);
@@ -270,7 +282,8 @@ struct remote_sender *remote_sender_new(const struct remote_sender_options *opti
 {
     struct remote_sender *s = MEM_NEW(struct remote_sender);
     s->o = *options;
-    s->client = http_client_new(options->loop, &(struct http_client_options){ .user_agent = options->user_agent });
+    s->client = http_client_new(options->loop,
+                                &(struct http_client_options){ .user_agent = options->user_agent });
     s->texts = symtab_new();
     s->writer.texts = s->texts;
     family_table_init(&s->families, s->texts);
@@ -278,7 +291,8 @@ struct remote_sender *remote_sender_new(const struct remote_sender_options *opti
     s->gather = (struct loop_timer){ .fire = gathered, .arg = s };
     s->wake = (struct loop_call){ .run = woken, .arg = s };
     metric_stats_init(sender_metrics, sender_metrics_count, &s->stats);
-    metric_registry_add(options->registry, sender_metrics, sender_metrics_count, &s->stats, collect, s);
+    metric_registry_add(options->registry, sender_metrics, sender_metrics_count, &s->stats, collect,
+                        s);
     return s;
 }
 

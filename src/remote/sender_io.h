@@ -17,7 +17,8 @@
 #include "storage/tail.h"
 
 struct remote_sender;
-typedef void remote_family_visit(void *arg, struct str name, enum series_type type, struct str help, struct str unit);
+typedef void remote_family_visit(void *arg, struct str name, enum series_type type, struct str help,
+                                 struct str unit);
 struct remote_sender_options {
     struct loop *loop;
     struct fs *fs;
@@ -27,22 +28,27 @@ struct remote_sender_options {
     /* The log from a place on; from NULL: from now on. */
     bool (*open_tail)(void *arg, const struct tail_place *from, struct tail **out, struct err *err);
     struct tail_place (*log_end)(void *arg);
-    void (*need_log)(void *arg, const struct tail_place *v, size_t n); /* where a new process would go on */
-    void (*families)(void *arg, remote_family_visit *visit, void *visit_arg); /* what the targets say of their metrics */
+    void (*need_log)(void *arg, const struct tail_place *v,
+                     size_t n); /* where a new process would go on */
+    void (*families)(void *arg, remote_family_visit *visit,
+                     void *visit_arg); /* what the targets say of their metrics */
     void *arg;
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };
 struct remote_sender *remote_sender_new(const struct remote_sender_options *options);
-void remote_sender_free(struct remote_sender *s); /* what is on its way is sent again by the next process; NULL is fine */
+void remote_sender_free(
+    struct remote_sender
+        *s); /* what is on its way is sent again by the next process; NULL is fine */
 
 /* What upstream refuses when a configuration is applied: two equal entries, what no client can be built of. Any thread. */
 MUST_CHECK bool remote_sender_check(const struct remote_write_config *v, size_t n, struct err *err);
 /* The entries are borrowed from `owner`, of which references are taken. */
-void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n, struct labels external,
-                         void *owner);
+void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n,
+                         struct labels external, void *owner);
 /* The store has something new; maxt INT64_MIN: no samples. Any thread, cheap. */
-void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms, uint64_t exemplars, int64_t maxt);
+void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms,
+                             uint64_t exemplars, int64_t maxt);
 /* From now on nothing waits for others to fill a request. */
 void remote_sender_flush(struct remote_sender *s);
 /* All is sent that can be sent now: what is left waits for far ends that fail. */

@@ -36,12 +36,19 @@ struct rule_alert *alerting_find(const struct rule *r, uint64_t key)
 
 static struct rule_alert pending(uint64_t key, struct labels labels, struct labels annotations)
 {
-    return (struct rule_alert){ .state = RULE_PENDING, .labels = labels, .annotations = labels_dup(annotations),
-                                .fired_at = RULE_NEVER, .resolved_at = RULE_NEVER, .keep_firing_since = RULE_NEVER,
-                                .last_sent_at = RULE_NEVER, .valid_until = RULE_NEVER, .key = key };
+    return (struct rule_alert){ .state = RULE_PENDING,
+                                .labels = labels,
+                                .annotations = labels_dup(annotations),
+                                .fired_at = RULE_NEVER,
+                                .resolved_at = RULE_NEVER,
+                                .keep_firing_since = RULE_NEVER,
+                                .last_sent_at = RULE_NEVER,
+                                .valid_until = RULE_NEVER,
+                                .key = key };
 }
 
-struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels, struct labels annotations)
+struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels,
+                                struct labels annotations)
 {
     struct active_alerts *set = &r->active;
     struct rule_alert *a = MEM_NEW(struct rule_alert);
@@ -98,7 +105,8 @@ struct candidate {
 
 struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x)
 {
-    const struct label no_name = { STR("__name__"), STR_EMPTY }, name = { STR("alertname"), e->rule->spec.name };
+    const struct label no_name = { STR("__name__"), STR_EMPTY },
+                       name = { STR("alertname"), e->rule->spec.name };
     const struct labels parts[] = { x->labels, { &no_name, 1 }, texts_labels(e, x), { &name, 1 } };
     struct labels ls = rule_labels(e, parts, ARRAY_LEN(parts));
     struct label *kept = arena_alloc_array(&e->arena, ls.n, sizeof *kept);
@@ -106,21 +114,26 @@ struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x)
     return (struct labels){ kept, ls.n };
 }
 
-static bool candidates_of(struct rule_eval *e, const struct rule_elements *found, struct candidate *out, struct err *err)
+static bool candidates_of(struct rule_eval *e, const struct rule_elements *found,
+                          struct candidate *out, struct err *err)
 {
     struct map64 seen = { 0 };
     bool ok = true;
     for (size_t i = 0; ok && i < found->n; i++) {
         const struct rule_element *x = &found->v[i];
         struct labels ls = alerting_labels(e, x);
-        out[i] = (struct candidate){ .labels = ls, .annotations = texts_annotations(e, x), .v = x->h ? 0 : x->v,
+        out[i] = (struct candidate){ .labels = ls,
+                                     .annotations = texts_annotations(e, x),
+                                     .v = x->h ? 0 : x->v,
                                      .key = series_key_of(&e->scratch, e->group->spec.seed, ls).a };
         ok = !map64_put(&seen, out[i].key, e) && !rule_stopped(e->world);
     }
     map64_deinit(&seen);
     if (rule_stopped(e->world)) /* a label that was cut short would make another alert */
         return err_set(err, ERR_CANCELLED, "evaluation was canceled in template expansion");
-    return ok || err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying alert labels");
+    return ok ||
+           err_set(err, ERR_INVALID,
+                   "vector contains metrics with the same labelset after applying alert labels");
 }
 
 /* ---- the state machine ---- */
@@ -260,7 +273,8 @@ static bool needs_telling(const struct rule_alert *a, rule_time now, int64_t res
 {
     if (a->resumes || a->state == RULE_PENDING)
         return a->resumes;
-    return a->last_sent_at == RULE_NEVER || a->resolved_at > a->last_sent_at || a->last_sent_at + resend_ns < now;
+    return a->last_sent_at == RULE_NEVER || a->resolved_at > a->last_sent_at ||
+           a->last_sent_at + resend_ns < now;
 }
 
 /* Where the expression can be looked at; in e->scratch. */
@@ -292,13 +306,20 @@ static void tell(struct rule_eval *e)
         if (!needs_telling(a, now, w->resend_ms * RULE_NS_PER_MS))
             continue;
         url = url.n ? url : generator_url(e);
-        bool gone = a->state == RULE_INACTIVE, withdrawn = a->resumes && gone && !r->restored; /* A5 */
+        bool gone = a->state == RULE_INACTIVE,
+             withdrawn = a->resumes && gone && !r->restored; /* A5 */
         a->last_sent_at = a->resumes && (!gone || withdrawn) ? RULE_NEVER : now;
         a->valid_until = now + lifetime_ns(e);
-        specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url,
-                                          .pending = a->resumes, .withdrawn = withdrawn,
-                                          .starts_at = rule_time_to_wire(a->resumes ? a->active_at : a->fired_at),
-                                          .ends_at = rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at) };
+        specs[n++] = (struct alert_spec){
+            .labels = a->labels,
+            .annotations = a->annotations,
+            .generator_url = url,
+            .pending = a->resumes,
+            .withdrawn = withdrawn,
+            .starts_at = rule_time_to_wire(a->resumes ? a->active_at : a->fired_at),
+            .ends_at =
+                rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at)
+        };
     }
     lock_give(&e->group->lock);
     if (n)
@@ -308,10 +329,12 @@ static void tell(struct rule_eval *e)
 /* The sink has heard of it, and not of its end. */
 static bool is_told_to_last(const struct rule_alert *a)
 {
-    return a->valid_until != RULE_NEVER && (a->state != RULE_INACTIVE || a->last_sent_at < a->resolved_at);
+    return a->valid_until != RULE_NEVER &&
+           (a->state != RULE_INACTIVE || a->last_sent_at < a->resolved_at);
 }
 
-void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink, rule_time now)
+void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink,
+                       rule_time now)
 {
     struct alert_spec *specs = NULL;
     size_t n = 0, capacity = 0;
@@ -326,8 +349,11 @@ void alerting_withdraw(struct rule_group *g, const struct rule *only, const stru
             if (!is_told_to_last(a))
                 continue;
             ARENA_RESERVE(&arena, specs, capacity, n + 1);
-            specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels), .pending = true, .withdrawn = true,
-                                              .starts_at = rule_time_to_wire(a->active_at), .ends_at = rule_time_to_wire(now) };
+            specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels),
+                                              .pending = true,
+                                              .withdrawn = true,
+                                              .starts_at = rule_time_to_wire(a->active_at),
+                                              .ends_at = rule_time_to_wire(now) };
         }
     }
     lock_give(&g->lock);
@@ -342,13 +368,16 @@ void alerting_withdraw(struct rule_group *g, const struct rule *only, const stru
  * show its text. */
 static void write_alert(struct rule_eval *e, struct rule_writer *w, const struct rule_alert *a)
 {
-    const struct label alerts[] = { { STR("__name__"), STR("ALERTS") }, { STR("alertstate"), rule_state_text(a->state) } };
+    const struct label alerts[] = { { STR("__name__"), STR("ALERTS") },
+                                    { STR("alertstate"), rule_state_text(a->state) } };
     const struct label since = { STR("__name__"), STR("ALERTS_FOR_STATE") };
     struct labels parts[] = { e->rule->spec.labels, a->labels, { alerts, ARRAY_LEN(alerts) } };
     ASSERT(e->rule->restored); /* A3 */
-    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), 1, NULL); /* alerts differ, and so do their series */
+    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), 1,
+               NULL); /* alerts differ, and so do their series */
     parts[2] = (struct labels){ &since, 1 };
-    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), (double)rule_time_to_wire(a->active_at).s, NULL);
+    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)),
+               (double)rule_time_to_wire(a->active_at).s, NULL);
 }
 
 static bool write_alerts(struct rule_eval *e, struct err *err)

@@ -7,8 +7,8 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "crypto/hash.h"
-#include "json/writer.h"
 #include "wire/pb.h"
+#include "json/writer.h"
 
 #define REMEMBER_MS      (7 * INT64_C(24) * 3600 * 1000)
 #define AHEAD_MS         (INT64_C(24) * 3600 * 1000) /* a clock that is further ahead is wrong */
@@ -60,7 +60,8 @@ static struct api_group *find(const struct api_groups *g, struct str space, stru
     return at < g->n && order(g->v[at], space, name) == 0 ? g->v[at] : NULL;
 }
 
-const struct api_group *api_groups_get(const struct api_groups *g, struct str space, struct str name)
+const struct api_group *api_groups_get(const struct api_groups *g, struct str space,
+                                       struct str name)
 {
     const struct api_group *x = find(g, space, name);
     return x && x->text.n ? x : NULL;
@@ -86,7 +87,8 @@ static struct api_group *insert(struct api_groups *g, struct str space, struct s
     return x;
 }
 
-static bool check(const struct api_groups *g, const struct api_group *old, struct str space, struct str name, struct str text, struct err *err)
+static bool check(const struct api_groups *g, const struct api_group *old, struct str space,
+                  struct str name, struct str text, struct err *err)
 {
     struct buf file = { 0 };
     api_groups_file_name(space, &file);
@@ -97,13 +99,17 @@ static bool check(const struct api_groups *g, const struct api_group *old, struc
     if (!utf8_valid(space) || !utf8_valid(name)) /* they are a label in /metrics */
         return err_set(err, ERR_INVALID, "the names of a namespace and a group must be UTF-8");
     if (!fits || name.n > NAME_BYTES_MAX)
-        return err_set(err, ERR_INVALID, "the name of the %s is too long", fits ? "group" : "namespace");
+        return err_set(err, ERR_INVALID, "the name of the %s is too long",
+                       fits ? "group" : "namespace");
     if (text.n > API_GROUP_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "a group may have %u bytes", API_GROUP_BYTES_MAX);
     if (!utf8_valid(text))
         return err_set(err, ERR_INVALID, "a group must be UTF-8");
-    if ((!old && g->n >= API_GROUPS_MAX) || g->bytes - (old ? old->text.n : 0) + text.n > API_GROUPS_BYTES_MAX)
-        return err_set(err, ERR_LIMIT, "there are too many groups (at most %d, of %u bytes together)", API_GROUPS_MAX, API_GROUPS_BYTES_MAX);
+    if ((!old && g->n >= API_GROUPS_MAX) ||
+        g->bytes - (old ? old->text.n : 0) + text.n > API_GROUPS_BYTES_MAX)
+        return err_set(err, ERR_LIMIT,
+                       "there are too many groups (at most %d, of %u bytes together)",
+                       API_GROUPS_MAX, API_GROUPS_BYTES_MAX);
     return true;
 }
 
@@ -187,7 +193,8 @@ void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out)
     pb_end(out, mark);
 }
 
-bool api_groups_set(struct api_groups *g, struct str space, struct str name, struct str text, wall_ms now, struct buf *news, struct err *err)
+bool api_groups_set(struct api_groups *g, struct str space, struct str name, struct str text,
+                    wall_ms now, struct buf *news, struct err *err)
 {
     struct api_group *x = find(g, space, name);
     if (!check(g, x, space, name, text, err))
@@ -212,7 +219,11 @@ static bool read_record(struct str bytes, struct record *r)
 {
     struct pb_field f[7];
     bool whole = pb_last_fields(bytes, f, ARRAY_LEN(f));
-    *r = (struct record){ .space = f[1].bytes, .name = f[2].bytes, .at = pb_i64(&f[3]), .text = f[4].bytes, .is_line = pb_bool(&f[5]),
+    *r = (struct record){ .space = f[1].bytes,
+                          .name = f[2].bytes,
+                          .at = pb_i64(&f[3]),
+                          .text = f[4].bytes,
+                          .is_line = pb_bool(&f[5]),
                           .hash = pb_u64(&f[6]) };
     return whole;
 }
@@ -223,7 +234,8 @@ static void merge(struct api_groups *g, const struct record *r, wall_ms now)
     struct err ignored;
     bool newer = !x || r->at > x->at || (r->at == x->at && str_cmp(r->text, x->text) > 0);
     bool over = r->text.n == 0 && r->at < now - REMEMBER_MS;
-    if (r->at <= 0 || r->at > now + AHEAD_MS || !newer || over || !check(g, x, r->space, r->name, r->text, &ignored))
+    if (r->at <= 0 || r->at > now + AHEAD_MS || !newer || over ||
+        !check(g, x, r->space, r->name, r->text, &ignored))
         return;
     change(g, x ? x : insert(g, r->space, r->name), r->text, r->at);
 }
@@ -244,7 +256,8 @@ static void tell_missing(struct api_groups *g, struct buf *answer)
     }
 }
 
-bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct buf *answer, struct err *err)
+bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct buf *answer,
+                     struct err *err)
 {
     struct str one;
     struct record r;
@@ -263,7 +276,8 @@ bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct
         tell_missing(g, answer);
     if (has_summary && theirs != hash_of(g))
         write_listing(g, answer);
-    return (whole && !failed) || err_set(err, ERR_CORRUPT, "groups of rules from elsewhere are damaged");
+    return (whole && !failed) ||
+           err_set(err, ERR_CORRUPT, "groups of rules from elsewhere are damaged");
 }
 
 /* ---- files ---- */
@@ -297,7 +311,8 @@ static void write_element(struct buf *out, struct str text)
     }
 }
 
-bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key, struct buf *out)
+bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key,
+                           struct buf *out)
 {
     bool any = false;
     for (size_t i = place_of(g, space, STR_EMPTY); i < g->n && str_eq(g->v[i]->space, space); i++) {

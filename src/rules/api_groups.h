@@ -13,8 +13,8 @@
 #include "base/clock.h"
 #include "base/err.h"
 
-#define API_GROUPS_MAX      10000
-#define API_GROUP_BYTES_MAX (1u << 20)
+#define API_GROUPS_MAX       10000
+#define API_GROUP_BYTES_MAX  (1u << 20)
 #define API_GROUPS_BYTES_MAX (64u << 20) /* of all */
 
 struct api_group {
@@ -32,22 +32,25 @@ struct api_groups {
 void api_groups_deinit(struct api_groups *g);
 
 /* NULL: there is none, or it was deleted. */
-const struct api_group *api_groups_get(const struct api_groups *g, struct str space, struct str name);
+const struct api_group *api_groups_get(const struct api_groups *g, struct str space,
+                                       struct str name);
 /* Empty text deletes. What peers should be told is appended to `news`. Errors: ERR_LIMIT, ERR_INVALID for a name that is too long or empty. */
-MUST_CHECK bool api_groups_set(struct api_groups *g, struct str space, struct str name, struct str text, wall_ms now, struct buf *news,
-                               struct err *err);
+MUST_CHECK bool api_groups_set(struct api_groups *g, struct str space, struct str name,
+                               struct str text, wall_ms now, struct buf *news, struct err *err);
 
 /* Everything, for a file that api_groups_hear() reads. */
 void api_groups_write(const struct api_groups *g, struct buf *out);
 /* Forgets what was deleted long ago, then says in a few bytes what there is. */
 void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out);
 /* From a peer or a file; what all peers should hear of it is appended to `answer`. ERR_CORRUPT: what came before the damage counts. */
-MUST_CHECK bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct buf *answer, struct err *err);
+MUST_CHECK bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now,
+                                struct buf *answer, struct err *err);
 
 /* One namespace of which something has changed, marked as saved; false: none. */
 bool api_groups_unsaved(struct api_groups *g, struct str *space);
 /* "KEY:" and the groups of the namespace, as a list; false: it has none, and nothing was written. */
-bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key, struct buf *out);
+bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key,
+                           struct buf *out);
 /* A file for the namespace: letters, digits, - and _ stay, all else is %XX. */
 void api_groups_file_name(struct str space, struct buf *out);
 

@@ -23,12 +23,14 @@ static const struct matcher *matcher_of(const struct matchers *ms, struct str na
     return NULL;
 }
 
-static bool reads(const struct matcher *name, const struct matcher *alertname, const struct rule *other)
+static bool reads(const struct matcher *name, const struct matcher *alertname,
+                  const struct rule *other)
 {
     if (matcher_matches_value(name, other->spec.name))
         return true;
     return other->spec.is_alert &&
-           (matcher_matches_value(name, STR("ALERTS")) || matcher_matches_value(name, STR("ALERTS_FOR_STATE"))) &&
+           (matcher_matches_value(name, STR("ALERTS")) ||
+            matcher_matches_value(name, STR("ALERTS_FOR_STATE"))) &&
            (!alertname || matcher_matches_value(alertname, other->spec.name));
 }
 
@@ -38,7 +40,8 @@ static bool on_node(void *arg, const struct promql_node *n)
     if (n->kind != NODE_SELECTOR)
         return true;
     const struct matchers *ms = &n->u.selector.matchers;
-    const struct matcher *name = matcher_of(ms, STR("__name__")), *alertname = matcher_of(ms, STR("alertname"));
+    const struct matcher *name = matcher_of(ms, STR("__name__")),
+                         *alertname = matcher_of(ms, STR("alertname"));
     d->unclear = d->unclear || !name;
     for (size_t i = 0; name && i < d->rule; i++) {
         if (reads(name, alertname, &d->g->rules[i]))
@@ -50,7 +53,9 @@ static bool on_node(void *arg, const struct promql_node *n)
 void batches_plan(struct rule_group *g)
 {
     size_t n = g->spec.rules_count, placed = 0;
-    struct dependencies d = { .g = g, .depends = mem_alloc_array(n, sizeof(bool)), .needed = mem_alloc_array(n, sizeof(bool)) };
+    struct dependencies d = { .g = g,
+                              .depends = mem_alloc_array(n, sizeof(bool)),
+                              .needed = mem_alloc_array(n, sizeof(bool)) };
     for (; d.rule < n; d.rule++)
         promql_walk(promql_root(g->rules[d.rule].expr), on_node, &d);
     g->order = arena_alloc_array(&g->arena, n, sizeof *g->order);

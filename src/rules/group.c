@@ -15,7 +15,8 @@
 /* ---- making ---- */
 
 /* Errors and templates show places in the canonical text, so that is what is parsed in the end. */
-static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigned features, struct err *err)
+static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigned features,
+                       struct err *err)
 {
     struct buf canonical = { 0 };
     struct promql_expr *e = promql_parse(text, features, err);
@@ -28,7 +29,8 @@ static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigne
     return r->expr != NULL;
 }
 
-static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_spec *s, struct err *err)
+static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_spec *s,
+                      struct err *err)
 {
     struct arena *a = &g->arena;
     r->spec = *s;
@@ -39,7 +41,8 @@ static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_sp
     r->evaluated_at = RULE_NEVER;
     r->restored = !g->spec.restores;
     if (!parse_expr(r, a, s->expr, g->spec.features, err))
-        return err_wrap(err, "group \"%.*s\", rule \"%.*s\"", STR_ARG(g->spec.name), STR_ARG(s->name));
+        return err_wrap(err, "group \"%.*s\", rule \"%.*s\"", STR_ARG(g->spec.name),
+                        STR_ARG(s->name));
     texts_init(r, a);
     return true;
 }
@@ -95,11 +98,17 @@ void rule_group_release(struct rule_group *g)
 
 /* ---- queries ---- */
 
-void rule_report(const struct rule_eval *e, const char *what, const struct err *err, const struct promql_stats *stats)
+void rule_report(const struct rule_eval *e, const char *what, const struct err *err,
+                 const struct promql_stats *stats)
 {
     const struct rule_group *g = e->group;
-    struct rule_report r = { .file = g->spec.file, .group = g->spec.name, .what = what, .err = err, .at = e->query_ms,
-                             .stats = stats, .begun = e->begun };
+    struct rule_report r = { .file = g->spec.file,
+                             .group = g->spec.name,
+                             .what = what,
+                             .err = err,
+                             .at = e->query_ms,
+                             .stats = stats,
+                             .begun = e->begun };
     ASSERT(what ? err != NULL : e->rule != NULL);
     if (e->rule) {
         r.rule = e->rule->spec.name;
@@ -110,7 +119,8 @@ void rule_report(const struct rule_eval *e, const char *what, const struct err *
         e->world->report(e->world->arg, &r);
 }
 
-static bool elements_of(struct rule_eval *e, const struct promql_result *r, struct rule_elements *out, struct err *err)
+static bool elements_of(struct rule_eval *e, const struct promql_result *r,
+                        struct rule_elements *out, struct err *err)
 {
     if (r->type != PROMQL_VECTOR && r->type != PROMQL_SCALAR)
         return err_set(err, ERR_INVALID, "rule result is not a vector or scalar");
@@ -122,7 +132,8 @@ static bool elements_of(struct rule_eval *e, const struct promql_result *r, stru
         return true;
     }
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct rule_element){ .labels = r->series[i].labels, .v = r->series[i].n ? r->series[i].v[0] : 0,
+        v[i] = (struct rule_element){ .labels = r->series[i].labels,
+                                      .v = r->series[i].n ? r->series[i].v[0] : 0,
                                       .h = r->series[i].hn ? r->series[i].h[0] : NULL };
     return true;
 }
@@ -131,11 +142,13 @@ static bool elements_of(struct rule_eval *e, const struct promql_result *r, stru
 static struct storage *storage_for(const struct rule_eval *e, const struct promql_expr *expr)
 {
     const struct shared_reads *r = &e->group->reads;
-    return e->world->storage == &r->storage && promql_selectors_count(promql_root(expr)) > 1 ? r->inner : e->world->storage;
+    return e->world->storage == &r->storage && promql_selectors_count(promql_root(expr)) > 1
+               ? r->inner
+               : e->world->storage;
 }
 
-bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms, struct promql_result **result,
-                struct rule_elements *out, struct err *err)
+bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms,
+                struct promql_result **result, struct rule_elements *out, struct err *err)
 {
     const struct rule_world *w = e->world;
     struct promql_run run = w->query;
@@ -179,7 +192,8 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
     e->samples = found->n;
     if (found->n == 0 && r->written.last.n == 0)
         return true;
-    if (limit && found->n > limit) /* before the batch: the store keeps the series of one that is dropped */
+    if (limit &&
+        found->n > limit) /* before the batch: the store keeps the series of one that is dropped */
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, found->n);
     if (!writer_begin(&w, e, err))
         return false;
@@ -188,7 +202,8 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
         if (writer_add(&w, rule_labels(e, parts, ARRAY_LEN(parts)), found->v[i].v, found->v[i].h))
             continue;
         append_rollback(w.appender);
-        return err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying rule labels");
+        return err_set(err, ERR_INVALID,
+                       "vector contains metrics with the same labelset after applying rule labels");
     }
     return writer_end(&w, err);
 }
@@ -239,7 +254,8 @@ static void evaluate_rule(struct rule_eval *e)
 
 static int64_t query_offset_ms(const struct rule_group *g, const struct rule_world *w)
 {
-    return g->spec.query_offset_ms == RULE_OFFSET_DEFAULT ? w->query_offset_ms : g->spec.query_offset_ms;
+    return g->spec.query_offset_ms == RULE_OFFSET_DEFAULT ? w->query_offset_ms
+                                                          : g->spec.query_offset_ms;
 }
 
 static int64_t floor_ms(rule_time t)
@@ -249,7 +265,8 @@ static int64_t floor_ms(rule_time t)
 
 bool rule_stopped(const struct rule_world *w)
 {
-    return w->query.stop && atomic_load_explicit(w->query.stop, memory_order_relaxed) == PROMQL_CANCELLED;
+    return w->query.stop &&
+           atomic_load_explicit(w->query.stop, memory_order_relaxed) == PROMQL_CANCELLED;
 }
 
 /* One turn of a group. */
@@ -258,13 +275,17 @@ struct turn_run {
     const struct rule_world *world;
     const struct rule_turn *turn;
     int64_t query_ms;
-    size_t first;           /* of the batch, in the group's order */
+    size_t first; /* of the batch, in the group's order */
     _Atomic size_t samples;
 };
 
 static void run_rule(struct turn_run *t, const struct rule_world *w, size_t i)
 {
-    struct rule_eval e = { .group = t->group, .rule = &t->group->rules[i], .world = w, .turn = t->turn, .query_ms = t->query_ms };
+    struct rule_eval e = { .group = t->group,
+                           .rule = &t->group->rules[i],
+                           .world = w,
+                           .turn = t->turn,
+                           .query_ms = t->query_ms };
     if (rule_stopped(w))
         return;
     evaluate_rule(&e);
@@ -305,7 +326,8 @@ static void run_in_order(struct turn_run *t)
     shared_reads_end(&g->reads);
 }
 
-void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn)
+void rule_group_evaluate(struct rule_group *g, const struct rule_world *w,
+                         const struct rule_turn *turn)
 {
     struct stopwatch watch = stopwatch_start();
     double rules_s = 0;
@@ -339,27 +361,33 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const
 
 static bool rule_eq(const struct rule *a, const struct rule *b)
 {
-    return a->spec.is_alert == b->spec.is_alert && str_eq(a->spec.name, b->spec.name) && str_eq(a->spec.expr, b->spec.expr) &&
-           a->spec.for_ms == b->spec.for_ms && a->spec.keep_firing_ms == b->spec.keep_firing_ms &&
-           labels_eq(a->spec.labels, b->spec.labels) && labels_eq(a->spec.annotations, b->spec.annotations);
+    return a->spec.is_alert == b->spec.is_alert && str_eq(a->spec.name, b->spec.name) &&
+           str_eq(a->spec.expr, b->spec.expr) && a->spec.for_ms == b->spec.for_ms &&
+           a->spec.keep_firing_ms == b->spec.keep_firing_ms &&
+           labels_eq(a->spec.labels, b->spec.labels) &&
+           labels_eq(a->spec.annotations, b->spec.annotations);
 }
 
 bool rule_group_eq(const struct rule_group *a, const struct rule_group *b)
 {
     const struct rule_group_spec *x = &a->spec, *y = &b->spec;
-    bool same = str_eq(x->file, y->file) && str_eq(x->name, y->name) && x->interval_ms == y->interval_ms &&
-                x->limit == y->limit && x->query_offset_ms == y->query_offset_ms && x->partial == y->partial && x->rules_count == y->rules_count;
+    bool same = str_eq(x->file, y->file) && str_eq(x->name, y->name) &&
+                x->interval_ms == y->interval_ms && x->limit == y->limit &&
+                x->query_offset_ms == y->query_offset_ms && x->partial == y->partial &&
+                x->rules_count == y->rules_count;
     for (size_t i = 0; same && i < x->rules_count; i++)
         same = rule_eq(&a->rules[i], &b->rules[i]);
     return same;
 }
 
 /* The first rule of that name with those labels whose state nobody took yet. */
-static struct rule *predecessor(const struct rule_group *from, const bool *taken, const struct rule *r)
+static struct rule *predecessor(const struct rule_group *from, const bool *taken,
+                                const struct rule *r)
 {
     for (size_t i = 0; i < from->spec.rules_count; i++) {
         struct rule *old = &from->rules[i];
-        if (!taken[i] && str_eq(old->spec.name, r->spec.name) && labels_eq(old->spec.labels, r->spec.labels))
+        if (!taken[i] && str_eq(old->spec.name, r->spec.name) &&
+            labels_eq(old->spec.labels, r->spec.labels))
             return old;
     }
     return NULL;
@@ -425,8 +453,10 @@ struct str rule_group_name(const struct rule_group *g)
 
 struct str rule_state_text(enum rule_state s)
 {
-    static const struct str texts[] = { [RULE_UNKNOWN] = STR_INIT("unknown"), [RULE_INACTIVE] = STR_INIT("inactive"),
-                                        [RULE_PENDING] = STR_INIT("pending"), [RULE_FIRING] = STR_INIT("firing") };
+    static const struct str texts[] = { [RULE_UNKNOWN] = STR_INIT("unknown"),
+                                        [RULE_INACTIVE] = STR_INIT("inactive"),
+                                        [RULE_PENDING] = STR_INIT("pending"),
+                                        [RULE_FIRING] = STR_INIT("firing") };
     ASSERT((size_t)s < ARRAY_LEN(texts));
     return texts[s];
 }
@@ -434,19 +464,33 @@ struct str rule_state_text(enum rule_state s)
 void rule_group_read(struct rule_group *g, const struct rule_reader *reader)
 {
     lock_take(&g->lock);
-    const struct rule_group_view group = { .file = g->spec.file, .name = g->spec.name, .interval_ms = g->spec.interval_ms,
-                                           .limit = g->spec.limit, .evaluation_s = g->evaluation_s,
-                                           .evaluated_at = g->evaluated_at, .rules_count = g->spec.rules_count, .partial = g->spec.partial };
+    const struct rule_group_view group = { .file = g->spec.file,
+                                           .name = g->spec.name,
+                                           .interval_ms = g->spec.interval_ms,
+                                           .limit = g->spec.limit,
+                                           .evaluation_s = g->evaluation_s,
+                                           .evaluated_at = g->evaluated_at,
+                                           .rules_count = g->spec.rules_count,
+                                           .partial = g->spec.partial };
     if (reader->group)
         reader->group(reader->arg, &group);
     for (size_t i = 0; reader->rule && i < g->spec.rules_count; i++) {
         const struct rule *r = &g->rules[i];
         const struct rule_view v = {
-            .is_alert = r->spec.is_alert, .name = r->spec.name, .query = r->spec.expr, .labels = r->spec.labels,
-            .annotations = r->spec.annotations, .for_ms = r->spec.for_ms, .keep_firing_ms = r->spec.keep_firing_ms,
-            .state = alerting_state(r), .health = str_c(r->health), .last_error = r->last_error,
-            .evaluation_s = r->evaluation_s, .evaluated_at = r->evaluated_at,
-            .alerts = (const struct rule_alert *const *)r->active.v, .alerts_count = r->active.n,
+            .is_alert = r->spec.is_alert,
+            .name = r->spec.name,
+            .query = r->spec.expr,
+            .labels = r->spec.labels,
+            .annotations = r->spec.annotations,
+            .for_ms = r->spec.for_ms,
+            .keep_firing_ms = r->spec.keep_firing_ms,
+            .state = alerting_state(r),
+            .health = str_c(r->health),
+            .last_error = r->last_error,
+            .evaluation_s = r->evaluation_s,
+            .evaluated_at = r->evaluated_at,
+            .alerts = (const struct rule_alert *const *)r->active.v,
+            .alerts_count = r->active.n,
         };
         reader->rule(reader->arg, &v);
     }

@@ -18,21 +18,24 @@
 #include "crypto/hash.h"
 #include "rules/rules_int.h"
 
-#define FIRST_SCRAPE_NS (15 * RULE_NS_PER_SECOND) /* waited for at most: alerts from before the start run out meanwhile */
-#define STUCK_NS        (15 * RULE_NS_PER_SECOND) /* at work for so long, and for an interval */
+#define FIRST_SCRAPE_NS                                                                            \
+    (15 *                                                                                          \
+     RULE_NS_PER_SECOND) /* waited for at most: alerts from before the start run out meanwhile */
+#define STUCK_NS (15 * RULE_NS_PER_SECOND) /* at work for so long, and for an interval */
 
 struct schedule {
     struct rule_group *group;
     rule_time at;
     bool working;
-    rule_time stuck_at;       /* M3, while it is working */
+    rule_time stuck_at; /* M3, while it is working */
     bool stuck;
-    bool behind;              /* for its own work, or it has been waited for: its next turn is taken however late */
-    rule_time blind_until;    /* turns before it pass */
-    int64_t slept_turns;      /* since the last that it took */
-    struct schedule *held;    /* its successor, which waits for it */
-    bool waits;               /* it is such a successor */
-    bool removed, retired;    /* retired: its series have ended */
+    bool
+        behind; /* for its own work, or it has been waited for: its next turn is taken however late */
+    rule_time blind_until; /* turns before it pass */
+    int64_t slept_turns;   /* since the last that it took */
+    struct schedule *held; /* its successor, which waits for it */
+    bool waits;            /* it is such a successor */
+    bool removed, retired; /* retired: its series have ended */
     rule_time removed_at;
 };
 
@@ -46,7 +49,8 @@ struct rule_manager {
     size_t old_count, old_capacity;
 };
 
-struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink, bool has_peers)
+struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink,
+                                      bool has_peers)
 {
     struct rule_manager *m = MEM_NEW(struct rule_manager);
     m->stats = stats;
@@ -84,8 +88,10 @@ static int64_t interval_ns(const struct schedule *s)
 
 static void hash_text(struct xxh64_stream *x, struct str s)
 {
-    const unsigned char size[] = { 255, (unsigned char)s.n, (unsigned char)(s.n >> 8), (unsigned char)(s.n >> 16) };
-    xxh64_add(x, s.n < 255 ? str_of((const char *)size + 1, 1) : str_of((const char *)size, sizeof size));
+    const unsigned char size[] = { 255, (unsigned char)s.n, (unsigned char)(s.n >> 8),
+                                   (unsigned char)(s.n >> 16) };
+    xxh64_add(x, s.n < 255 ? str_of((const char *)size + 1, 1)
+                           : str_of((const char *)size, sizeof size));
     xxh64_add(x, s);
 }
 
@@ -103,7 +109,8 @@ static uint64_t hash_of(const struct rule_group_spec *g)
 
 rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now)
 {
-    int64_t interval = g->interval_ms * RULE_NS_PER_MS, offset = (int64_t)(hash_of(g) % (uint64_t)interval);
+    int64_t interval = g->interval_ms * RULE_NS_PER_MS,
+            offset = (int64_t)(hash_of(g) % (uint64_t)interval);
     return now - (now - offset) % interval;
 }
 
@@ -143,7 +150,9 @@ static bool take_retired(struct schedule *s, rule_time now, struct rule_work *ou
         return false;
     ASSERT(s->removed && !s->retired); /* the others go when they are done */
     s->working = s->retired = true;
-    *out = (struct rule_work){ .group = s->group, .retires = true, .turn = { .at = s->removed_at, .now = now } };
+    *out = (struct rule_work){ .group = s->group,
+                               .retires = true,
+                               .turn = { .at = s->removed_at, .now = now } };
     return true;
 }
 
@@ -208,7 +217,8 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-static void succeed(const struct rule_manager *m, struct schedule *old, struct schedule *s, rule_time now)
+static void succeed(const struct rule_manager *m, struct schedule *old, struct schedule *s,
+                    rule_time now)
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
@@ -227,7 +237,8 @@ static void keep_old(struct rule_manager *m, struct schedule *s)
     m->old[m->old_count++] = s;
 }
 
-static struct schedule *replace(struct rule_manager *m, struct schedule *old, struct schedule *s, rule_time now)
+static struct schedule *replace(struct rule_manager *m, struct schedule *old, struct schedule *s,
+                                rule_time now)
 {
     ASSERT(!old->waits); /* all was settled */
     if (rule_group_eq(old->group, s->group)) {
@@ -261,12 +272,14 @@ static void forget_metrics(struct rule_manager *m, struct rule_group *g)
     for (size_t i = 0; i < m->n; i++)
         shared |= m->v[i]->group->counters.scheduled == g->counters.scheduled;
     for (size_t i = 0; i < m->old_count; i++)
-        shared |= m->old[i]->working && m->old[i]->group->counters.scheduled == g->counters.scheduled;
+        shared |=
+            m->old[i]->working && m->old[i]->group->counters.scheduled == g->counters.scheduled;
     if (m->stats && !shared)
         rule_stats_forget(m->stats, g);
 }
 
-void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups, size_t n)
+void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups,
+                        size_t n)
 {
     struct schedule **v = mem_alloc_array(n, sizeof *v), **before = m->v;
     size_t before_count = m->n, old_before = m->old_count, at = 0;
@@ -276,7 +289,9 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
         v[i]->group = groups[i];
         v[i]->at = rule_turn_before(&groups[i]->spec, now);
         if (m->has_peers && groups[i]->spec.restores)
-            v[i]->blind_until = now + RULE_NS_PER_SECOND + (interval_ns(v[i]) < FIRST_SCRAPE_NS ? interval_ns(v[i]) : FIRST_SCRAPE_NS);
+            v[i]->blind_until =
+                now + RULE_NS_PER_SECOND +
+                (interval_ns(v[i]) < FIRST_SCRAPE_NS ? interval_ns(v[i]) : FIRST_SCRAPE_NS);
     }
     mem_sort(v, n, sizeof *v, schedule_order);
     for (size_t i = 0; i < n; i++) {

@@ -25,12 +25,14 @@ struct rule_manager;
  * has_peers: a group that has slept through a turn lets the next second's pass as well, and so do those of a start until its first
  * scrapes are likely in. They would see only the samples from before, and fire again what the peers have seen end meanwhile.
  * The sleep counts toward keep_firing_for, for the same reason. */
-struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink, bool has_peers);
+struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink,
+                                      bool has_peers);
 void rule_manager_free(struct rule_manager *m); /* nothing is being worked on; NULL is fine */
 
 /* Takes the references. Groups that did not change go on as they are; a changed one waits for the end of its old form and
  * inherits its alerts and series; the series of removed ones end two intervals later. Only when settled. */
-void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups, size_t n);
+void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups,
+                        size_t n);
 /* No replaced or removed group is being evaluated any more: the configuration is in force. */
 bool rule_manager_settled(const struct rule_manager *m);
 /* The groups in force, by file, then name, for readers on other threads: immutable, counted. The caller releases it. */
@@ -45,7 +47,7 @@ void rule_list_release(struct rule_list *l); /* any thread; NULL is fine */
 
 struct rule_work {
     struct rule_group *group; /* valid until it is done */
-    bool retires;             /* rule_group_retire(group, world, turn.at), else rule_group_evaluate() */
+    bool retires; /* rule_group_retire(group, world, turn.at), else rule_group_evaluate() */
     struct rule_turn turn;
 };
 /* One group whose turn has come; false: none at the moment. */

@@ -7,38 +7,52 @@
 struct rule_stats {
     struct histogram rule_duration, group_duration, rule_histogram, group_histogram;
     struct metric_vec *scheduled, *missed, *evaluations, *failures;
-    struct metric_vec *interval, *last_evaluation, *last_duration, *rule_duration_sum, *restore_duration, *rules, *samples;
+    struct metric_vec *interval, *last_evaluation, *last_duration, *rule_duration_sum,
+        *restore_duration, *rules, *samples;
     struct counter expansions, expansion_failures;
 };
 
 static const double seconds_bounds[] = { 0.01, 0.1, 1, 10 };
-static const double rule_quantiles[] = { 0.5, 0.9, 0.99 }, group_quantiles[] = { 0.01, 0.05, 0.5, 0.9, 0.99 };
+static const double rule_quantiles[] = { 0.5, 0.9, 0.99 },
+                    group_quantiles[] = { 0.01, 0.05, 0.5, 0.9, 0.99 };
 
-#define GROUP_COUNTER(field, name, help) METRIC_VEC(COUNTER, struct rule_stats, field, name, help, "rule_group")
-#define GROUP_GAUGE(field, name, help)   METRIC_VEC(GAUGE, struct rule_stats, field, name, help, "rule_group")
+#define GROUP_COUNTER(field, name, help)                                                           \
+    METRIC_VEC(COUNTER, struct rule_stats, field, name, help, "rule_group")
+#define GROUP_GAUGE(field, name, help)                                                             \
+    METRIC_VEC(GAUGE, struct rule_stats, field, name, help, "rule_group")
 
 static const struct metric_desc descs[] = {
-    METRIC_QUANTILES(struct rule_stats, rule_duration, "prometheus_rule_evaluation_duration_seconds",
+    METRIC_QUANTILES(struct rule_stats, rule_duration,
+                     "prometheus_rule_evaluation_duration_seconds",
                      "Time that evaluating one rule took, as a summary.", rule_quantiles),
-    METRIC(HISTOGRAM, struct rule_stats, rule_histogram, "prometheus_rule_evaluation_duration_histogram_seconds",
+    METRIC(HISTOGRAM, struct rule_stats, rule_histogram,
+           "prometheus_rule_evaluation_duration_histogram_seconds",
            "Time that evaluating one rule took, as a histogram."),
     METRIC_QUANTILES(struct rule_stats, group_duration, "prometheus_rule_group_duration_seconds",
-                     "Time that evaluating a whole rule group took, as a summary.", group_quantiles),
-    METRIC(HISTOGRAM, struct rule_stats, group_histogram, "prometheus_rule_group_duration_histogram_seconds",
+                     "Time that evaluating a whole rule group took, as a summary.",
+                     group_quantiles),
+    METRIC(HISTOGRAM, struct rule_stats, group_histogram,
+           "prometheus_rule_group_duration_histogram_seconds",
            "Time that evaluating a whole rule group took, as a histogram."),
     GROUP_COUNTER(missed, "prometheus_rule_group_iterations_missed_total",
-                  "Evaluations of a group that were skipped, usually because the previous one was still running."),
+                  "Evaluations of a group that were skipped, usually because the previous one was "
+                  "still running."),
     GROUP_COUNTER(scheduled, "prometheus_rule_group_iterations_total",
                   "Evaluations of a group that fell due, including skipped ones."),
-    GROUP_COUNTER(evaluations, "prometheus_rule_evaluations_total", "Evaluations of individual rules in a group."),
-    GROUP_COUNTER(failures, "prometheus_rule_evaluation_failures_total", "Evaluations of individual rules that ended in an error."),
-    GROUP_GAUGE(interval, "prometheus_rule_group_interval_seconds", "Configured time between evaluations of a group."),
+    GROUP_COUNTER(evaluations, "prometheus_rule_evaluations_total",
+                  "Evaluations of individual rules in a group."),
+    GROUP_COUNTER(failures, "prometheus_rule_evaluation_failures_total",
+                  "Evaluations of individual rules that ended in an error."),
+    GROUP_GAUGE(interval, "prometheus_rule_group_interval_seconds",
+                "Configured time between evaluations of a group."),
     GROUP_GAUGE(last_evaluation, "prometheus_rule_group_last_evaluation_timestamp_seconds",
                 "Unix time at which a group was most recently evaluated."),
-    GROUP_GAUGE(last_duration, "prometheus_rule_group_last_duration_seconds", "Elapsed time of a group's most recent evaluation."),
-    GROUP_GAUGE(rule_duration_sum, "prometheus_rule_group_last_rule_duration_sum_seconds",
-                "Durations of the individual rules in a group's most recent evaluation, added up. Parallel "
-                "evaluation makes this exceed the elapsed time."),
+    GROUP_GAUGE(last_duration, "prometheus_rule_group_last_duration_seconds",
+                "Elapsed time of a group's most recent evaluation."),
+    GROUP_GAUGE(
+        rule_duration_sum, "prometheus_rule_group_last_rule_duration_sum_seconds",
+        "Durations of the individual rules in a group's most recent evaluation, added up. Parallel "
+        "evaluation makes this exceed the elapsed time."),
     GROUP_GAUGE(restore_duration, "prometheus_rule_group_last_restore_duration_seconds",
                 "Time spent recovering the pending state of a group's alerts from storage."),
     GROUP_GAUGE(rules, "prometheus_rule_group_rules", "Recording and alerting rules in a group."),
@@ -46,7 +60,8 @@ static const struct metric_desc descs[] = {
                 "Samples that a group's most recent evaluation produced."),
     METRIC(COUNTER, struct rule_stats, expansions, "prometheus_template_text_expansions_total",
            "Label and annotation templates of alerting rules that were executed."),
-    METRIC(COUNTER, struct rule_stats, expansion_failures, "prometheus_template_text_expansion_failures_total",
+    METRIC(COUNTER, struct rule_stats, expansion_failures,
+           "prometheus_template_text_expansion_failures_total",
            "Label and annotation templates of alerting rules that ended in an error."),
 };
 
@@ -83,10 +98,15 @@ void rule_stats_group(struct rule_stats *s, struct rule_group *g)
     struct buf b = { 0 };
     struct str key = group_key(g, &b);
     *c = (struct rule_counters){
-        .all = s, .scheduled = metric_vec_counter(s->scheduled, &key), .missed = metric_vec_counter(s->missed, &key),
-        .evaluations = metric_vec_counter(s->evaluations, &key), .failures = metric_vec_counter(s->failures, &key),
-        .last_evaluation = metric_vec_gauge(s->last_evaluation, &key), .last_duration = metric_vec_gauge(s->last_duration, &key),
-        .rule_duration_sum = metric_vec_gauge(s->rule_duration_sum, &key), .samples = metric_vec_gauge(s->samples, &key),
+        .all = s,
+        .scheduled = metric_vec_counter(s->scheduled, &key),
+        .missed = metric_vec_counter(s->missed, &key),
+        .evaluations = metric_vec_counter(s->evaluations, &key),
+        .failures = metric_vec_counter(s->failures, &key),
+        .last_evaluation = metric_vec_gauge(s->last_evaluation, &key),
+        .last_duration = metric_vec_gauge(s->last_duration, &key),
+        .rule_duration_sum = metric_vec_gauge(s->rule_duration_sum, &key),
+        .samples = metric_vec_gauge(s->samples, &key),
     };
     gauge_set(metric_vec_gauge(s->interval, &key), (double)g->spec.interval_ms / 1000);
     gauge_set(metric_vec_gauge(s->rules, &key), (double)g->spec.rules_count);
@@ -95,8 +115,11 @@ void rule_stats_group(struct rule_stats *s, struct rule_group *g)
 
 void rule_stats_forget(struct rule_stats *s, struct rule_group *g)
 {
-    struct metric_vec *const all[] = { s->scheduled, s->missed, s->evaluations, s->failures, s->interval, s->last_evaluation,
-                                       s->last_duration, s->rule_duration_sum, s->restore_duration, s->rules, s->samples };
+    struct metric_vec *const all[] = {
+        s->scheduled,        s->missed,          s->evaluations,   s->failures,
+        s->interval,         s->last_evaluation, s->last_duration, s->rule_duration_sum,
+        s->restore_duration, s->rules,           s->samples
+    };
     struct buf b = { 0 };
     struct str key = group_key(g, &b);
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
@@ -124,7 +147,8 @@ void stats_rule(struct rule_group *g, double seconds, bool failed)
     histogram_observe(&c->all->rule_histogram, seconds);
 }
 
-void stats_group(struct rule_group *g, const struct rule_turn *turn, double seconds, double rules_seconds, size_t samples)
+void stats_group(struct rule_group *g, const struct rule_turn *turn, double seconds,
+                 double rules_seconds, size_t samples)
 {
     struct rule_counters *c = &g->counters;
     if (!c->all)

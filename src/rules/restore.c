@@ -30,14 +30,18 @@ struct stored_states {
 /* ---- reading ---- */
 
 /* `labels` are those of the series. */
-static void add_state(struct rule_eval *e, struct stored_states *out, struct labels labels, double active_at_s, rule_time down)
+static void add_state(struct rule_eval *e, struct stored_states *out, struct labels labels,
+                      double active_at_s, rule_time down)
 {
     const struct label no_name = { STR("__name__"), STR_EMPTY };
     const struct labels parts[] = { labels, { &no_name, 1 } };
     ARENA_RESERVE(&e->arena, out->v, out->capacity, out->n + 1);
     struct labels ls = labels_copy(&e->arena, rule_labels(e, parts, ARRAY_LEN(parts)));
-    out->v[out->n++] = (struct stored_state){ .labels = ls, .key = series_key_of(&e->scratch, e->group->spec.seed, ls).a,
-                                              .active_at = (rule_time)active_at_s * RULE_NS_PER_SECOND, .down = down };
+    out->v[out->n++] =
+        (struct stored_state){ .labels = ls,
+                               .key = series_key_of(&e->scratch, e->group->spec.seed, ls).a,
+                               .active_at = (rule_time)active_at_s * RULE_NS_PER_SECOND,
+                               .down = down };
 }
 
 /* ALERTS_FOR_STATE with the rule's own labels, as far as they are no templates. */
@@ -45,7 +49,9 @@ static struct matchers matchers_of(struct rule_eval *e)
 {
     const struct rule_spec *s = &e->rule->spec;
     struct matchers ms = { .v = arena_alloc_array(&e->arena, s->labels.n + 2, sizeof *ms.v) };
-    ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = STR("ALERTS_FOR_STATE") };
+    ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ,
+                                     .name = STR("__name__"),
+                                     .value = STR("ALERTS_FOR_STATE") };
     ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ, .name = STR("alertname"), .value = s->name };
     for (size_t i = 0; i < s->labels.n; i++) {
         struct label l = s->labels.v[i];
@@ -70,7 +76,8 @@ static bool read_states(struct rule_eval *e, struct stored_states *out, struct e
     while (ok && (ok = series_set_next(set, &s, err)) && s) {
         columns_reset(&c);
         ok = series_read(s, since_ms, now_ms, &c, err);
-        if (ok && c.n && c.v[c.n - 1] >= 0 && c.v[c.n - 1] < SECONDS_MAX) /* else it was not active (stale), or that is no time */
+        if (ok && c.n && c.v[c.n - 1] >= 0 &&
+            c.v[c.n - 1] < SECONDS_MAX) /* else it was not active (stale), or that is no time */
             add_state(e, out, s->labels, c.v[c.n - 1], c.t[c.n - 1] * RULE_NS_PER_MS);
     }
     columns_deinit(&c);
@@ -106,10 +113,12 @@ static void ask_replicas(struct rule_eval *e, struct stored_states *out)
 
 /* ---- `for` ---- */
 
-static void restore_for(const struct rule_eval *e, const struct stored_state *s, struct rule_alert *a)
+static void restore_for(const struct rule_eval *e, const struct stored_state *s,
+                        struct rule_alert *a)
 {
     rule_time now = e->turn->now;
-    int64_t for_ns = e->rule->spec.for_ms * RULE_NS_PER_MS, grace_ns = e->world->grace_ms * RULE_NS_PER_MS;
+    int64_t for_ns = e->rule->spec.for_ms * RULE_NS_PER_MS,
+            grace_ns = e->world->grace_ms * RULE_NS_PER_MS;
     int64_t remaining = for_ns - (s->down - s->active_at);
     lock_take(&e->group->lock);
     if (remaining <= 0) /* it was firing, and does again with the next evaluation */
@@ -155,13 +164,15 @@ static bool look_here(struct rule_eval *e, rule_time down, struct look_back *out
     for (size_t i = 0; i < out->result->n; i++) {
         const struct promql_series *p = &out->result->series[i];
         if (p->n)
-            out->v[out->n++] = (struct last_found){ { .labels = p->labels, .v = p->v[p->n - 1] }, p->t[p->n - 1] * RULE_NS_PER_MS };
+            out->v[out->n++] = (struct last_found){ { .labels = p->labels, .v = p->v[p->n - 1] },
+                                                    p->t[p->n - 1] * RULE_NS_PER_MS };
     }
     return true;
 }
 
 /* function(expression[length:step]) */
-static bool ask_over(struct rule_eval *e, rule_time down, const struct look_back *l, const char *function, struct rule_elements *out, struct err *err)
+static bool ask_over(struct rule_eval *e, rule_time down, const struct look_back *l,
+                     const char *function, struct rule_elements *out, struct err *err)
 {
     struct buf text = { 0 };
     buf_printf(&text, "%s-(%.*s))[", function, STR_ARG(e->rule->spec.expr));
@@ -181,22 +192,26 @@ static bool look_there(struct rule_eval *e, rule_time down, struct look_back *ou
     struct rule_elements values, times;
     if (promql_expr_type(e->rule->expr) != PROMQL_VECTOR) /* is always found */
         return true;
-    if (!ask_over(e, down, out, "last_over_time((", &values, err) || !ask_over(e, down, out, "max_over_time(timestamp(", &times, err))
+    if (!ask_over(e, down, out, "last_over_time((", &values, err) ||
+        !ask_over(e, down, out, "max_over_time(timestamp(", &times, err))
         return false;
     out->v = arena_alloc_array(&e->arena, values.n, sizeof *out->v);
     for (size_t i = 0; i < values.n; i++)
         for (size_t k = 0; k < times.n; k++)
             if (labels_eq(values.v[i].labels, times.v[k].labels)) {
                 const struct rule_element x = { .labels = values.v[i].labels, .v = -values.v[i].v };
-                out->v[out->n++] = (struct last_found){ x, (rule_time)(times.v[k].v * 1000) * RULE_NS_PER_MS };
+                out->v[out->n++] =
+                    (struct last_found){ x, (rule_time)(times.v[k].v * 1000) * RULE_NS_PER_MS };
                 break;
             }
     return true;
 }
 
-static void restore_firing(struct rule_eval *e, const struct stored_state *s, const struct last_found *f, struct labels ls)
+static void restore_firing(struct rule_eval *e, const struct stored_state *s,
+                           const struct last_found *f, struct labels ls)
 {
-    int64_t interval_ns = e->group->spec.interval_ms * RULE_NS_PER_MS, for_ns = e->rule->spec.for_ms * RULE_NS_PER_MS;
+    int64_t interval_ns = e->group->spec.interval_ms * RULE_NS_PER_MS,
+            for_ns = e->rule->spec.for_ms * RULE_NS_PER_MS;
     if (e->turn->at - (f->at + interval_ns) >= e->rule->spec.keep_firing_ms * RULE_NS_PER_MS)
         return; /* a replica that stayed may have told its end */
     struct labels annotations = texts_annotations(e, &f->x);
@@ -217,12 +232,14 @@ static void restore_firing(struct rule_eval *e, const struct stored_state *s, co
 static bool was_firing(const struct rule *r, const struct stored_state *s)
 {
     const struct rule_alert *a = alerting_find(r, s->key);
-    return s->down - s->active_at >= r->spec.for_ms * RULE_NS_PER_MS && (!a || a->state == RULE_PENDING);
+    return s->down - s->active_at >= r->spec.for_ms * RULE_NS_PER_MS &&
+           (!a || a->state == RULE_PENDING);
 }
 
 static bool restore_kept(struct rule_eval *e, const struct stored_states *states, struct err *err)
 {
-    struct look_back l = { .step_ms = e->group->spec.interval_ms, .length_ms = e->rule->spec.keep_firing_ms };
+    struct look_back l = { .step_ms = e->group->spec.interval_ms,
+                           .length_ms = e->rule->spec.keep_firing_ms };
     rule_time down = RULE_NEVER;
     for (size_t i = 0; i < states->n; i++)
         if (was_firing(e->rule, &states->v[i]) && states->v[i].down > down)
@@ -267,7 +284,8 @@ static bool restore_rule(struct rule_eval *e, struct err *err)
 }
 
 /* What was told of them may run out before the third evaluation. If this fails, restore_alerts() tries again, and says so. */
-void restore_kept_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn)
+void restore_kept_alerts(struct rule_group *g, const struct rule_world *w,
+                         const struct rule_turn *turn)
 {
     for (size_t i = 0; !w->ask && i < g->spec.rules_count; i++) {
         struct rule_eval e = { .group = g, .rule = &g->rules[i], .world = w, .turn = turn };

@@ -29,7 +29,10 @@ static bool placed_is_zero(const void *value)
 }
 
 static const struct bind_scalar placed_scalar = {
-    .size = sizeof(struct rule_text), .parse_node = read_placed, .emit = emit_placed, .is_zero = placed_is_zero,
+    .size = sizeof(struct rule_text),
+    .parse_node = read_placed,
+    .emit = emit_placed,
+    .is_zero = placed_is_zero,
 };
 
 #define RULE(kind_, field_, ...) kind_(struct rule_file_rule, field_, #field_, __VA_ARGS__)
@@ -38,42 +41,53 @@ static const struct bind rule_fields[] = {
     RULE(BIND_SCALAR, record, "Name of the series that a recording rule writes.", &placed_scalar),
     RULE(BIND_SCALAR, alert, "Name of the alerts that an alerting rule makes.", &placed_scalar),
     RULE(BIND_SCALAR, expr, "What is asked.", &placed_scalar, .always = true),
-    BIND_SCALAR(struct rule_file_rule, for_ms, "for", "How long it must be found before the alert fires.", &duration_scalar),
+    BIND_SCALAR(struct rule_file_rule, for_ms, "for",
+                "How long it must be found before the alert fires.", &duration_scalar),
     BIND_SCALAR(struct rule_file_rule, keep_firing_for_ms, "keep_firing_for",
                 "How long the alert fires after it was found last.", &duration_scalar),
     RULE(BIND_STR_MAP, labels, "Labels that are added; templates in alerting rules."),
     RULE(BIND_STR_MAP, annotations, "Annotations of the alerts; templates."),
 };
-static const struct bind_type rule_bind = BIND_TYPE("rulefmt.Rule", struct rule_file_rule, rule_fields, .title = "rule",
-                                                    .line_offset = offsetof(struct rule_file_rule, line),
-                                                    .null_offset = offsetof(struct rule_file_rule, is_null));
+static const struct bind_type rule_bind =
+    BIND_TYPE("rulefmt.Rule", struct rule_file_rule, rule_fields, .title = "rule",
+              .line_offset = offsetof(struct rule_file_rule, line),
+              .null_offset = offsetof(struct rule_file_rule, is_null));
 
 #define GROUP(kind_, field_, ...) kind_(struct rule_file_group, field_, #field_, __VA_ARGS__)
 
-#define GROUP_ROWS                                                                                                          \
-    GROUP(BIND_STR, name, "Unique in the file.", .always = true),                                                           \
-    BIND_SCALAR(struct rule_file_group, interval_ms, "interval", "How often; else `evaluation_interval`.", &duration_scalar), \
-    BIND_SCALAR(struct rule_file_group, query_offset_ms, "query_offset", "How far in the past; else `rule_query_offset`.",   \
-                &opt_duration_scalar),                                                                                      \
-    GROUP(BIND_I64, limit, "Most series or alerts of a rule; 0: none."),                                                    \
-    GROUP(BIND_LIST, rules, "Rules; evaluated in order.", &rule_bind, .go_type = "[]rulefmt.Rule", .always = true),         \
-    GROUP(BIND_STR_MAP, labels, "Labels of all rules; their own win.")
-#define GROUP_TYPE(fields)                                                                                                  \
-    BIND_TYPE("rulefmt.RuleGroup", struct rule_file_group, fields, .title = "group",                                        \
-              .line_offset = offsetof(struct rule_file_group, line), .null_offset = offsetof(struct rule_file_group, is_null))
+#define GROUP_ROWS                                                                                 \
+    GROUP(BIND_STR, name, "Unique in the file.", .always = true),                                  \
+        BIND_SCALAR(struct rule_file_group, interval_ms, "interval",                               \
+                    "How often; else `evaluation_interval`.", &duration_scalar),                   \
+        BIND_SCALAR(struct rule_file_group, query_offset_ms, "query_offset",                       \
+                    "How far in the past; else `rule_query_offset`.", &opt_duration_scalar),       \
+        GROUP(BIND_I64, limit, "Most series or alerts of a rule; 0: none."),                       \
+        GROUP(BIND_LIST, rules, "Rules; evaluated in order.", &rule_bind,                          \
+              .go_type = "[]rulefmt.Rule", .always = true),                                        \
+        GROUP(BIND_STR_MAP, labels, "Labels of all rules; their own win.")
+#define GROUP_TYPE(fields)                                                                         \
+    BIND_TYPE("rulefmt.RuleGroup", struct rule_file_group, fields, .title = "group",               \
+              .line_offset = offsetof(struct rule_file_group, line),                               \
+              .null_offset = offsetof(struct rule_file_group, is_null))
 
 static const struct bind group_fields[] = { GROUP_ROWS };
 static const struct bind_type group_bind = GROUP_TYPE(group_fields);
 static const struct bind ruler_group_fields[] = {
-    GROUP_ROWS, GROUP(BIND_STR, partial_response_strategy, "What an answer without some stores is: warn, or abort."),
+    GROUP_ROWS,
+    GROUP(BIND_STR, partial_response_strategy,
+          "What an answer without some stores is: warn, or abort."),
 };
 static const struct bind_type ruler_group_bind = GROUP_TYPE(ruler_group_fields);
 
-#define GROUPS_ROW(type) BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type, .go_type = "[]rulefmt.RuleGroup", .always = true)
+#define GROUPS_ROW(type)                                                                           \
+    BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type,                        \
+              .go_type = "[]rulefmt.RuleGroup", .always = true)
 static const struct bind file_fields[] = { GROUPS_ROW(&group_bind) };
-const struct bind_type rule_file_bind = BIND_TYPE("rulefmt.RuleGroups", struct rule_file, file_fields, .title = "rule file");
+const struct bind_type rule_file_bind =
+    BIND_TYPE("rulefmt.RuleGroups", struct rule_file, file_fields, .title = "rule file");
 static const struct bind ruler_file_fields[] = { GROUPS_ROW(&ruler_group_bind) };
-static const struct bind_type ruler_file_bind = BIND_TYPE("rulefmt.RuleGroups", struct rule_file, ruler_file_fields);
+static const struct bind_type ruler_file_bind =
+    BIND_TYPE("rulefmt.RuleGroups", struct rule_file, ruler_file_fields);
 
 /* ---- Checks ---- */
 
@@ -83,7 +97,8 @@ struct check {
     const struct rule_file_group *group;
     const struct rule_file_rule *rule;
     size_t rule_number; /* from 1 */
-    size_t effort;      /* of regular expressions: a rule's, or all of a group that a client has posted */
+    size_t
+        effort; /* of regular expressions: a rule's, or all of a group that a client has posted */
 };
 
 static void PRINTF_LIKE(2, 3) refuse(struct check *c, const char *fmt, ...)
@@ -105,21 +120,25 @@ static struct str quoted(struct check *c, struct str s)
 }
 
 /* `at` and `other`: where; NULL: upstream names no place. */
-static void refuse_rule(struct check *c, const struct rule_text *at, const struct rule_text *other, struct str why)
+static void refuse_rule(struct check *c, const struct rule_text *at, const struct rule_text *other,
+                        struct str why)
 {
     const struct rule_file_rule *r = c->rule;
     struct str place = STR_EMPTY;
     if (other)
-        place = arena_printf(&c->f->arena, "%u:%u: %u:%u: ", at->line, at->column, other->line, other->column);
+        place = arena_printf(&c->f->arena, "%u:%u: %u:%u: ", at->line, at->column, other->line,
+                             other->column);
     else if (at)
         place = arena_printf(&c->f->arena, "%u:%u: ", at->line, at->column);
-    refuse(c, "%.*sgroup %.*s, rule %zu, %.*s: %.*s", STR_ARG(place), STR_ARG(quoted(c, c->group->name)), c->rule_number,
+    refuse(c, "%.*sgroup %.*s, rule %zu, %.*s: %.*s", STR_ARG(place),
+           STR_ARG(quoted(c, c->group->name)), c->rule_number,
            STR_ARG(quoted(c, r->alert.s.n ? r->alert.s : r->record.s)), STR_ARG(why));
 }
 
 static bool is_label_name(const struct check *c, struct str name)
 {
-    return c->options->names == NAMES_LEGACY ? label_name_is_classic(name) : label_name_is_utf8(name);
+    return c->options->names == NAMES_LEGACY ? label_name_is_classic(name)
+                                             : label_name_is_utf8(name);
 }
 
 static bool is_rule_label(const struct check *c, struct str name)
@@ -141,7 +160,8 @@ static void check_expression(struct check *c)
         return;
     struct promql_expr *e = promql_parse_within(expr->s, c->options->features, &c->effort, &err);
     if (!e)
-        refuse_rule(c, expr, NULL, arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
+        refuse_rule(c, expr, NULL,
+                    arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
     promql_expr_free(e);
 }
 
@@ -156,12 +176,15 @@ static void check_recording(struct check *c)
         refuse_rule(c, record, NULL, STR("invalid field 'for' in recording rule"));
     if (r->keep_firing_for_ms)
         refuse_rule(c, record, NULL, STR("invalid field 'keep_firing_for' in recording rule"));
-    if (!(c->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s) : label_name_is_utf8(record->s)))
-        refuse_rule(c, record, NULL, arena_printf(a, "invalid recording rule name: %.*s", STR_ARG(record->s)));
+    if (!(c->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
+                                            : label_name_is_utf8(record->s)))
+        refuse_rule(c, record, NULL,
+                    arena_printf(a, "invalid recording rule name: %.*s", STR_ARG(record->s)));
     if (str_find_byte(record->s, '{') != STR_NPOS || str_find_byte(record->s, '}') != STR_NPOS)
         refuse_rule(c, record, NULL,
-                    arena_printf(a, "braces present in the recording rule name; should it be in expr?: %.*s",
-                                 STR_ARG(record->s)));
+                    arena_printf(
+                        a, "braces present in the recording rule name; should it be in expr?: %.*s",
+                        STR_ARG(record->s)));
 }
 
 static void check_templates(struct check *c, const struct str_map *texts, const char *what)
@@ -173,9 +196,11 @@ static void check_templates(struct check *c, const struct str_map *texts, const 
             continue;
         struct template_set *set = template_set_new(TEMPLATE_PROMETHEUS);
         struct str text = arena_printf(a, TEMPLATE_VARIABLES "%.*s", STR_ARG(texts->v[i].value));
-        if (!template_set_parse(set, arena_printf(a, "__alert_%.*s", STR_ARG(c->rule->alert.s)), text, &err))
+        if (!template_set_parse(set, arena_printf(a, "__alert_%.*s", STR_ARG(c->rule->alert.s)),
+                                text, &err))
             refuse_rule(c, NULL, NULL,
-                        arena_printf(a, "%s %.*s: %s", what, STR_ARG(quoted(c, texts->v[i].key)), err.text));
+                        arena_printf(a, "%s %.*s: %s", what, STR_ARG(quoted(c, texts->v[i].key)),
+                                     err.text));
         template_set_release(set);
     }
 }
@@ -193,13 +218,18 @@ static void check_rule(struct check *c)
         check_recording(c);
     for (size_t i = 0; i < r->labels.n; i++) {
         if (!is_rule_label(c, r->labels.v[i].key))
-            refuse_rule(c, NULL, NULL, arena_printf(a, "invalid label name: %.*s", STR_ARG(r->labels.v[i].key)));
+            refuse_rule(c, NULL, NULL,
+                        arena_printf(a, "invalid label name: %.*s", STR_ARG(r->labels.v[i].key)));
         if (!utf8_valid(r->labels.v[i].value))
-            refuse_rule(c, NULL, NULL, arena_printf(a, "invalid label value: %.*s", STR_ARG(r->labels.v[i].value)));
+            refuse_rule(
+                c, NULL, NULL,
+                arena_printf(a, "invalid label value: %.*s", STR_ARG(r->labels.v[i].value)));
     }
     for (size_t i = 0; i < r->annotations.n; i++)
         if (!is_label_name(c, r->annotations.v[i].key))
-            refuse_rule(c, NULL, NULL, arena_printf(a, "invalid annotation name: %.*s", STR_ARG(r->annotations.v[i].key)));
+            refuse_rule(
+                c, NULL, NULL,
+                arena_printf(a, "invalid annotation name: %.*s", STR_ARG(r->annotations.v[i].key)));
     if (r->alert.s.n) {
         check_templates(c, &r->labels, "label");
         check_templates(c, &r->annotations, "annotation");
@@ -225,8 +255,11 @@ static void check_group(struct check *c, struct map *names)
         if (!utf8_valid(g->labels.v[i].value))
             refuse(c, "invalid label value: %.*s", STR_ARG(g->labels.v[i].value));
     }
-    if (g->partial_response_strategy.n && !is_partial(g) && !str_eq_nocase(g->partial_response_strategy, STR("abort")))
-        refuse(c, "failed to unmarshal %.*s as 'partial_response_strategy'. Possible values are WARN,ABORT",
+    if (g->partial_response_strategy.n && !is_partial(g) &&
+        !str_eq_nocase(g->partial_response_strategy, STR("abort")))
+        refuse(c,
+               "failed to unmarshal %.*s as 'partial_response_strategy'. Possible values are "
+               "WARN,ABORT",
                STR_ARG(quoted(c, g->partial_response_strategy)));
     for (size_t i = 0; i < g->rules_count; i++) {
         c->rule = &g->rules[i];
@@ -255,7 +288,8 @@ static void drop_nulls(struct rule_file *f)
 }
 
 /* The binder clears what it fills, and the file holds its memory. */
-static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool ignores_unknown, struct err *err)
+static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool ignores_unknown,
+                        struct err *err)
 {
     struct binding b = { .arena = &f->arena, .ignores_unknown = ignores_unknown };
     struct rule_file *groups = ARENA_NEW(&f->arena, struct rule_file);
@@ -278,7 +312,9 @@ static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool 
 static void read_groups(struct check *c, struct str text)
 {
     struct rule_file *f = c->f;
-    const struct bind_type *type = c->options->is_group ? &group_bind : c->options->of_ruler ? &ruler_file_bind : &rule_file_bind;
+    const struct bind_type *type = c->options->is_group   ? &group_bind
+                                   : c->options->of_ruler ? &ruler_file_bind
+                                                          : &rule_file_bind;
     struct err err = { 0 }, again = { 0 };
     if (!yaml_parse_v3(&f->doc, text, &err)) {
         refuse(c, "%s", err.text);
@@ -341,8 +377,8 @@ static struct labels merge(struct arena *a, const struct str_map *own, const str
     return (struct labels){ v, n };
 }
 
-struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path, int64_t interval_default_ms,
-                                      struct arena *a)
+struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path,
+                                      int64_t interval_default_ms, struct arena *a)
 {
     static const struct str_map none;
     ASSERT(group < f->groups_count);
@@ -358,12 +394,14 @@ struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, s
                                        .for_ms = r->for_ms,
                                        .keep_firing_ms = r->keep_firing_for_ms };
     }
-    return (struct rule_group_spec){ .file = path,
-                                     .name = g->name,
-                                     .interval_ms = g->interval_ms ? g->interval_ms : interval_default_ms,
-                                     .query_offset_ms = g->query_offset_ms.set ? g->query_offset_ms.v : RULE_OFFSET_DEFAULT,
-                                     .limit = g->limit > 0 ? (size_t)g->limit : 0,
-                                     .partial = is_partial(g),
-                                     .rules = rules,
-                                     .rules_count = g->rules_count };
+    return (struct rule_group_spec){
+        .file = path,
+        .name = g->name,
+        .interval_ms = g->interval_ms ? g->interval_ms : interval_default_ms,
+        .query_offset_ms = g->query_offset_ms.set ? g->query_offset_ms.v : RULE_OFFSET_DEFAULT,
+        .limit = g->limit > 0 ? (size_t)g->limit : 0,
+        .partial = is_partial(g),
+        .rules = rules,
+        .rules_count = g->rules_count
+    };
 }

@@ -59,17 +59,19 @@ struct rule_file_options {
 extern const struct bind_type rule_file_bind;
 
 /* What to warn of if doc.goes_on. */
-#define RULE_FILE_GOES_ON "Multiple document yaml rules files are not supported, only the first document is processed"
+#define RULE_FILE_GOES_ON                                                                          \
+    "Multiple document yaml rules files are not supported, only the first document is processed"
 
 /* False: there are errors. To be deinited either way. */
-MUST_CHECK bool rule_file_parse(struct rule_file *f, struct str text, const struct rule_file_options *options);
+MUST_CHECK bool rule_file_parse(struct rule_file *f, struct str text,
+                                const struct rule_file_options *options);
 void rule_file_deinit(struct rule_file *f);
 /* One of its groups as a YAML document, in the form that upstream's programs give it. */
 void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *out);
 
 /* What a group is to the engine, for rule_group_new(); the caller adds features, seed and restores. Texts are borrowed from the
  * file, the rest is in `a`. */
-struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path, int64_t interval_default_ms,
-                                      struct arena *a);
+struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path,
+                                      int64_t interval_default_ms, struct arena *a);
 
 #endif

@@ -48,10 +48,11 @@ static inline struct wire_time rule_time_to_wire(rule_time t)
 
 struct rule_spec {
     bool is_alert;
-    struct str name;          /* of the alert, or of the series that are recorded */
-    struct str expr;          /* parses */
-    struct labels labels;     /* by name, those of the group included; an empty value removes the label */
-    struct labels annotations;/* by name; these and an alert's labels are templates */
+    struct str name; /* of the alert, or of the series that are recorded */
+    struct str expr; /* parses */
+    struct labels
+        labels; /* by name, those of the group included; an empty value removes the label */
+    struct labels annotations; /* by name; these and an alert's labels are templates */
     int64_t for_ms, keep_firing_ms;
 };
 struct rule_group_spec {
@@ -62,10 +63,11 @@ struct rule_group_spec {
     const struct rule_spec *rules;
     size_t rules_count;
     unsigned features; /* enum promql_features */
-    uint64_t seed;     /* of hashes; the same for all groups of a process, and known to nobody else */
-    bool restores;     /* after the second evaluation alerts go on where the store says that they were */
-    bool of_api;       /* no file has it: a client brought it */
-    bool partial;      /* of a ruler: whoever is asked may leave out stores that fail */
+    uint64_t seed; /* of hashes; the same for all groups of a process, and known to nobody else */
+    bool
+        restores; /* after the second evaluation alerts go on where the store says that they were */
+    bool of_api;  /* no file has it: a client brought it */
+    bool partial; /* of a ruler: whoever is asked may leave out stores that fail */
 };
 #define RULE_OFFSET_DEFAULT INT64_MIN
 
@@ -74,13 +76,13 @@ struct rule_group_spec {
 /* What happened to a query of a rule, for logs. */
 struct rule_report {
     struct str file, group, rule;
-    size_t index; /* of the rule in its group */
-    const char *what;        /* "Evaluating rule failed"; NULL: a query has ended, well or not */
-    const struct err *err;   /* NULL: well */
+    size_t index;          /* of the rule in its group */
+    const char *what;      /* "Evaluating rule failed"; NULL: a query has ended, well or not */
+    const struct err *err; /* NULL: well */
     struct str query;
     wall_ms at;
     const struct promql_stats *stats; /* of a query that gave a result */
-    size_t begun;            /* what query_begins() gave for it */
+    size_t begun;                     /* what query_begins() gave for it */
 };
 /* An element of a query's result. */
 struct rule_element {
@@ -100,17 +102,19 @@ struct rule_question {
 struct rule_world {
     struct storage *storage;
     /* Who answers queries in place of `storage`, which then is only written to, and restored from. The result is in the arena. NULL: nobody. */
-    bool (*ask)(void *ask_arg, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err);
+    bool (*ask)(void *ask_arg, struct arena *a, const struct rule_question *q,
+                struct rule_elements *out, struct err *err);
     void *ask_arg;
     const struct alert_sink *sink; /* NULL: nobody is told of alerts */
     struct str external_url, path_prefix;
-    struct str graph_before, graph_after; /* behind external_url, around an expression: the page that shows it; both empty: Prometheus's own */
+    struct str graph_before,
+        graph_after; /* behind external_url, around an expression: the page that shows it; both empty: Prometheus's own */
     struct labels external_labels;
-    int64_t query_offset_ms;      /* of groups without their own */
-    int64_t resend_ms;            /* a firing alert is told again after so long */
-    int64_t outage_tolerance_ms;  /* older states are not restored */
-    int64_t grace_ms;             /* a restored alert fires no sooner */
-    struct promql_run query;      /* limits and features; store and times are the rule's */
+    int64_t query_offset_ms;     /* of groups without their own */
+    int64_t resend_ms;           /* a firing alert is told again after so long */
+    int64_t outage_tolerance_ms; /* older states are not restored */
+    int64_t grace_ms;            /* a restored alert fires no sooner */
+    struct promql_run query;     /* limits and features; store and times are the rule's */
     void *arg;
     size_t (*query_begins)(void *arg, struct str query); /* its time begins to run; may be NULL */
     /* Calls run(ctx, i) for each i below n, as many at a time as it likes, and returns when all have. NULL: rules run in order.
@@ -121,7 +125,8 @@ struct rule_world {
 struct rule_turn {
     rule_time at;  /* the instant that is asked for */
     rule_time now; /* by the clock: when it happens */
-    int64_t slept_ns; /* from the first turn that it slept through, among peers; what is gone now may have been gone then */
+    int64_t
+        slept_ns; /* from the first turn that it slept through, among peers; what is gone now may have been gone then */
 };
 
 /* ---- groups ---- */
@@ -133,7 +138,8 @@ struct rule_group *rule_group_retain(struct rule_group *g);
 void rule_group_release(struct rule_group *g); /* NULL is fine; any thread */
 
 /* Evaluates all rules. What fails is in the group (rule_view) and reported; a rule that fails writes nothing. */
-void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn);
+void rule_group_evaluate(struct rule_group *g, const struct rule_world *w,
+                         const struct rule_turn *turn);
 /* Same file, name, interval, limit, offset and rules: a reload need not touch it. */
 bool rule_group_eq(const struct rule_group *a, const struct rule_group *b);
 /* The alerts and series of rules that both have (by name and labels, in order) go over; the series of the others become stale
@@ -198,7 +204,8 @@ void rule_group_read(struct rule_group *g, const struct rule_reader *reader);
 /* prometheus_rule_*. One for the process. */
 struct rule_stats;
 struct rule_stats *rule_stats_new(struct metric_registry *registry);
-void rule_stats_free(struct rule_stats *s); /* after the registry has been read for the last time; NULL is fine */
+void rule_stats_free(
+    struct rule_stats *s); /* after the registry has been read for the last time; NULL is fine */
 /* The group is counted from now on; without, it is not. Not while it is evaluated. */
 void rule_stats_group(struct rule_stats *s, struct rule_group *g);
 void rule_stats_forget(struct rule_stats *s, struct rule_group *g);

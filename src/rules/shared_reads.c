@@ -30,7 +30,8 @@ struct shared_querier {
 
 /* ---- reading what is kept ---- */
 
-static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                      struct err *err)
 {
     const struct kept_series *s = container_of(base, struct kept_series, base);
     (void)err;
@@ -45,7 +46,8 @@ static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct co
     return true;
 }
 
-static bool kept_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool kept_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
+                        struct err *err)
 {
     (void)s, (void)mint, (void)maxt, (void)visit, (void)arg;
     return err_set(err, ERR_UNAVAILABLE, "samples that rules share have no chunks");
@@ -79,12 +81,13 @@ struct part {
 
 static struct part part_of(const struct querier *q, const struct select_hints *hints)
 {
-    return hints && (hints->mint || hints->maxt) ? (struct part){ hints->mint, hints->maxt } : (struct part){ q->mint, q->maxt };
+    return hints && (hints->mint || hints->maxt) ? (struct part){ hints->mint, hints->maxt }
+                                                 : (struct part){ q->mint, q->maxt };
 }
 
 /* False: these are not for keeping (histograms, start times, too many), or reading failed: they are read as ever. */
-static bool keep_all(struct shared_reads *r, struct shared_querier *q, const struct matchers *ms, const struct select_hints *hints,
-                     struct shared_read *read)
+static bool keep_all(struct shared_reads *r, struct shared_querier *q, const struct matchers *ms,
+                     const struct select_hints *hints, struct shared_read *read)
 {
     struct columns c = { 0 };
     struct err ignored;
@@ -114,7 +117,8 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
     return ok;
 }
 
-static uint64_t key_of(struct shared_reads *r, const struct querier *q, const struct matchers *ms, const struct select_hints *hints)
+static uint64_t key_of(struct shared_reads *r, const struct querier *q, const struct matchers *ms,
+                       const struct select_hints *hints)
 {
     const struct part part = part_of(q, hints);
     buf_reset(&r->scratch);
@@ -130,12 +134,15 @@ static size_t count_of(const struct map64 *m, uint64_t key)
     return (size_t)(uintptr_t)map64_get(m, key);
 }
 
-static bool shared_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints,
-                          struct series_set **out, struct err *err)
+static bool shared_select(struct querier *base, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **out,
+                          struct err *err)
 {
     struct shared_querier *q = container_of(base, struct shared_querier, base);
     struct shared_reads *r = q->reads;
-    if (hints && (hints->limit || hints->step_ms)) /* with a step, a store may give the aggregates that suit the function */
+    if (hints &&
+        (hints->limit ||
+         hints->step_ms)) /* with a step, a store may give the aggregates that suit the function */
         return querier_select(q->inner, ms, hints, out, err);
     uint64_t key = key_of(r, base, ms, hints);
     map64_put(&r->now, key, (void *)(uintptr_t)(count_of(&r->now, key) + 1));
@@ -165,12 +172,13 @@ static struct querier *inner_of(struct querier *q)
 {
     return container_of(q, struct shared_querier, base)->inner;
 }
-static bool shared_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
-                                struct err *err)
+static bool shared_label_values(struct querier *q, struct str name, const struct matchers *ms,
+                                size_t limit, struct strs *out, struct err *err)
 {
     return querier_label_values(inner_of(q), name, ms, limit, out, err);
 }
-static bool shared_label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool shared_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+                               struct strs *out, struct err *err)
 {
     return querier_label_names(inner_of(q), ms, limit, out, err);
 }
@@ -179,7 +187,9 @@ static void shared_close(struct querier *q)
     querier_close(inner_of(q));
 }
 static const struct querier_ops querier_ops = {
-    .select = shared_select, .label_values = shared_label_values, .label_names = shared_label_names,
+    .select = shared_select,
+    .label_values = shared_label_values,
+    .label_names = shared_label_names,
     .close = shared_close,
 };
 
@@ -187,7 +197,8 @@ static struct shared_reads *reads_of(struct storage *st)
 {
     return container_of(st, struct shared_reads, storage);
 }
-static bool shared_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool shared_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                           struct querier **out, struct err *err)
 {
     struct shared_querier *q = ARENA_NEW(a, struct shared_querier);
     q->reads = reads_of(st);
@@ -195,7 +206,8 @@ static bool shared_querier(struct storage *st, struct arena *a, int64_t mint, in
     *out = &q->base;
     return storage_querier(q->reads->inner, a, mint, maxt, &q->inner, err);
 }
-static bool shared_appender(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool shared_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                            struct err *err)
 {
     return storage_appender(reads_of(st)->inner, o, a, err);
 }
@@ -203,7 +215,8 @@ static bool shared_start_time(struct storage *st, int64_t *t)
 {
     return storage_start_time(reads_of(st)->inner, t);
 }
-static const struct storage_ops storage_ops = { .querier = shared_querier, .appender = shared_appender,
+static const struct storage_ops storage_ops = { .querier = shared_querier,
+                                                .appender = shared_appender,
                                                 .start_time = shared_start_time };
 
 /* ---- turns ---- */

@@ -24,9 +24,9 @@ struct shared_reads {
     int64_t at_ms;
     struct map64 before, now; /* how often a selection was asked for: key -> count */
     struct shared_read *first;
-    struct arena arena;       /* of this turn */
+    struct arena arena; /* of this turn */
     struct buf scratch;
-    size_t served;            /* selections that were not read again; for tests */
+    size_t served; /* selections that were not read again; for tests */
 };
 void shared_reads_init(struct shared_reads *r); /* the caller's storage */
 void shared_reads_deinit(struct shared_reads *r);

@@ -49,9 +49,12 @@ static const struct tval_field histogram_fields[] = {
     { STR_INIT("Count"), STR_INIT("Count"), get_count, 0 },
     { STR_INIT("Sum"), STR_INIT("Sum"), get_sum, 0 },
 };
-static const struct tval_class histogram_class = { .name = STR_INIT("*histogram.FloatHistogram"), .kind = TVAL_STRUCT,
-                                                   .pointer = true, .string = print_histogram,
-                                                   .fields = histogram_fields, .fields_count = ARRAY_LEN(histogram_fields) };
+static const struct tval_class histogram_class = { .name = STR_INIT("*histogram.FloatHistogram"),
+                                                   .kind = TVAL_STRUCT,
+                                                   .pointer = true,
+                                                   .string = print_histogram,
+                                                   .fields = histogram_fields,
+                                                   .fields_count = ARRAY_LEN(histogram_fields) };
 
 static void get_value(const void *self, struct tval *out)
 {
@@ -66,8 +69,11 @@ static const struct tval_field data_fields[] = {
     { STR_INIT("Value"), STR_INIT("Value"), get_value, 0 },
 };
 static const struct tval_class data_class = {
-    .name = STR_INIT("struct { Labels map[string]string; ExternalLabels map[string]string; ExternalURL string; Value interface {} }"),
-    .kind = TVAL_STRUCT, .fields = data_fields, .fields_count = ARRAY_LEN(data_fields),
+    .name = STR_INIT("struct { Labels map[string]string; ExternalLabels map[string]string; "
+                     "ExternalURL string; Value interface {} }"),
+    .kind = TVAL_STRUCT,
+    .fields = data_fields,
+    .fields_count = ARRAY_LEN(data_fields),
 };
 
 /* ---- what templates ask of the rule ---- */
@@ -81,7 +87,8 @@ static bool spend(void *arg, uint64_t steps, struct err *err)
     e->own_steps -= own;
     if (shared == 0 || !e->group->spec.of_api)
         return true;
-    if (e->world->query.stop && *e->world->query.stop == PROMQL_TIMED_OUT) /* few steps, but slow ones */
+    if (e->world->query.stop &&
+        *e->world->query.stop == PROMQL_TIMED_OUT) /* few steps, but slow ones */
         shared = TEMPLATE_STEPS_MAX;
     return (e->group->template_steps += shared) < TEMPLATE_STEPS_MAX ||
            err_set(err, ERR_LIMIT, "the templates of the group take too many steps together");
@@ -96,7 +103,8 @@ static struct tval copy_value(struct arena *a, const struct rule_element *x)
     return tval_ref(&histogram_class, h, 0);
 }
 
-static bool query(void *arg, struct tval_call *c, struct str text, struct tval *out, struct err *err)
+static bool query(void *arg, struct tval_call *c, struct str text, struct tval *out,
+                  struct err *err)
 {
     struct rule_eval *e = arg;
     struct promql_result *result = NULL;
@@ -108,7 +116,8 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
     if (ok) {
         struct template_sample *v = arena_alloc_array(c->arena, found.n, sizeof *v);
         for (size_t i = 0; i < found.n; i++)
-            v[i] = (struct template_sample){ labels_copy(c->arena, found.v[i].labels), copy_value(c->arena, &found.v[i]) };
+            v[i] = (struct template_sample){ labels_copy(c->arena, found.v[i].labels),
+                                             copy_value(c->arena, &found.v[i]) };
         *out = tval_ref(&template_vector_class, v, found.n);
     }
     promql_result_free(result);
@@ -148,14 +157,20 @@ void texts_init(struct rule *r, struct arena *a)
 static struct str render(struct rule_eval *e, const struct alert_data *data, struct str text)
 {
     const struct rule_world *w = e->world;
-    const struct template_hooks hooks = { .arg = e, .spend = spend, .query = query, .external_url = w->external_url,
+    const struct template_hooks hooks = { .arg = e,
+                                          .spend = spend,
+                                          .query = query,
+                                          .external_url = w->external_url,
                                           .path_prefix = w->path_prefix };
     const struct str name_parts[] = { STR("__alert_"), e->rule->spec.name };
     struct arena values; /* not the rule's: there they would add up, alert by alert */
     arena_init(&values, ARENA_NO_LIMIT);
     const struct template_run run = {
-        .data = tval_ref(&data_class, data, 0), .now = wire_time_from_ms(e->turn->at / RULE_NS_PER_MS),
-        .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)), .arena = &values, .hooks = &hooks,
+        .data = tval_ref(&data_class, data, 0),
+        .now = wire_time_from_ms(e->turn->at / RULE_NS_PER_MS),
+        .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)),
+        .arena = &values,
+        .hooks = &hooks,
     };
     struct buf out = { 0 };
     struct err err = { 0 };
@@ -165,7 +180,8 @@ static struct str render(struct rule_eval *e, const struct alert_data *data, str
     bool failed = !ok && !rule_stopped(w);
     stats_expansion(e->group, failed);
     if (failed) {
-        const char *doing = str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
+        const char *doing =
+            str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
         err_wrap(&err, "error %s template %.*s", doing, STR_ARG(run.name));
         rule_report(e, "Expanding alert template failed", &err, NULL);
         buf_reset(&out);
@@ -174,11 +190,15 @@ static struct str render(struct rule_eval *e, const struct alert_data *data, str
     return arena_str_take(&e->arena, &out);
 }
 
-static struct labels render_all(struct rule_eval *e, const struct rule_element *x, struct labels ls, const struct str *texts)
+static struct labels render_all(struct rule_eval *e, const struct rule_element *x, struct labels ls,
+                                const struct str *texts)
 {
     const struct rule_world *w = e->world;
-    const struct alert_data data = { .labels = x->labels, .external_labels = w->external_labels,
-                                     .external_url = w->external_url, .v = x->v, .h = x->h };
+    const struct alert_data data = { .labels = x->labels,
+                                     .external_labels = w->external_labels,
+                                     .external_url = w->external_url,
+                                     .v = x->v,
+                                     .h = x->h };
     struct label *out = NULL;
     ASSERT(e->rule->spec.is_alert); /* others have no texts */
     for (size_t i = 0; i < ls.n; i++) {

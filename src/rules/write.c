@@ -18,12 +18,14 @@ bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct err *err)
 bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct float_histogram *h)
 {
     struct rule_eval *e = w->eval;
-    struct written *s = written_add(&e->rule->written, series_key_of(&e->scratch, e->group->spec.seed, ls));
+    struct written *s =
+        written_add(&e->rule->written, series_key_of(&e->scratch, e->group->spec.seed, ls));
     if (!s)
         return false;
     const bool known = s->ref != 0;
-    enum append_status status = h ? append_histogram(w->appender, &s->ref, &ls, e->query_ms, NULL, h)
-                                  : append_sample(w->appender, &s->ref, &ls, e->query_ms, v);
+    enum append_status status =
+        h ? append_histogram(w->appender, &s->ref, &ls, e->query_ms, NULL, h)
+          : append_sample(w->appender, &s->ref, &ls, e->query_ms, v);
     if (LIKELY(status == APPEND_OK))
         return true;
     s->refused = true;
@@ -41,11 +43,15 @@ bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct 
 static void report_refused(const struct rule_writer *w)
 {
     if (w->late)
-        rule_report(w->eval, "Error on ingesting out-of-order result from rule evaluation", &w->refused, NULL);
+        rule_report(w->eval, "Error on ingesting out-of-order result from rule evaluation",
+                    &w->refused, NULL);
     if (w->old)
-        rule_report(w->eval, "Error on ingesting too old result from rule evaluation", &w->refused, NULL);
+        rule_report(w->eval, "Error on ingesting too old result from rule evaluation", &w->refused,
+                    NULL);
     if (w->duplicate)
-        rule_report(w->eval, "Error on ingesting results from rule evaluation with different value but same timestamp",
+        rule_report(w->eval,
+                    "Error on ingesting results from rule evaluation with different value but same "
+                    "timestamp",
                     &w->refused, NULL);
 }
 
@@ -55,7 +61,8 @@ bool writer_end(struct rule_writer *w, struct err *err)
     report_refused(w);
     size_t cursor = 0;
     for (struct written *s; (s = written_gone(written, &cursor)) != NULL;)
-        (void)append_sample(w->appender, &s->ref, NULL, w->eval->query_ms, stale_nan()); /* refused: another rule has it now */
+        (void)append_sample(w->appender, &s->ref, NULL, w->eval->query_ms,
+                            stale_nan()); /* refused: another rule has it now */
     if (!append_commit(w->appender, err))
         return false;
     written_commit(written);
@@ -65,7 +72,8 @@ bool writer_end(struct rule_writer *w, struct err *err)
     return !w->eval->refused;
 }
 
-bool write_stale(const struct rule_world *w, const struct written_list *series, int64_t t_ms, struct err *err)
+bool write_stale(const struct rule_world *w, const struct written_list *series, int64_t t_ms,
+                 struct err *err)
 {
     struct appender *a;
     if (series->n == 0)
@@ -74,7 +82,8 @@ bool write_stale(const struct rule_world *w, const struct written_list *series, 
         return false;
     for (size_t i = 0; i < series->n; i++) {
         series_ref ref = series->v[i].ref;
-        (void)append_sample(a, &ref, NULL, t_ms, stale_nan()); /* refused: another rule has it now */
+        (void)append_sample(a, &ref, NULL, t_ms,
+                            stale_nan()); /* refused: another rule has it now */
     }
     return append_commit(a, err);
 }

@@ -84,7 +84,9 @@ void written_begin(struct written_series *w)
 struct written *written_add(struct written_series *w, struct series_key key)
 {
     struct written one = { .key = key };
-    size_t place = w->at < w->last.n && key_eq(w->last.v[w->at].key, key) && !w->again[w->at] ? w->at : SIZE_MAX;
+    size_t place = w->at < w->last.n && key_eq(w->last.v[w->at].key, key) && !w->again[w->at]
+                       ? w->at
+                       : SIZE_MAX;
     if (place == SIZE_MAX) {
         if (!w->mapped)
             make_maps(w);

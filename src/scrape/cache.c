@@ -6,7 +6,8 @@
 #include "base/mem.h"
 
 #define GROWTH_ALLOWED 1000 /* upstream's: for first pages that all fail */
-#define LOOK_AHEAD     16   /* lines that may have gone from a page with repeated lines, before the rest is looked for */
+#define LOOK_AHEAD                                                                                 \
+    16 /* lines that may have gone from a page with repeated lines, before the rest is looked for */
 
 void cache_init(struct scrape_cache *c)
 {
@@ -63,7 +64,8 @@ static size_t family_place(struct scrape_cache *c, struct str name)
     return i;
 }
 
-size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const struct expfmt_parser *p)
+size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
+                          const struct expfmt_parser *p)
 {
     lock_take(&c->families_lock);
     size_t place = family_place(c, p->family);
@@ -80,15 +82,17 @@ size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const
     return place;
 }
 
-void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit, void *arg)
+void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit,
+                         void *arg)
 {
     lock_take(&c->families_lock);
     for (size_t i = 0; i < c->families_count; i++) {
         const struct family *f = &c->families[i];
         if (f->name.n == 0 || (only.n && !str_eq(only, f->name)))
             continue;
-        const struct target_metadata m = { .family = f->name, .help = f->help, .unit = f->unit,
-                                           .type = (enum series_type)f->type }; /* the same numbers */
+        const struct target_metadata m = {
+            .family = f->name, .help = f->help, .unit = f->unit, .type = (enum series_type)f->type
+        }; /* the same numbers */
         visit(arg, &m);
     }
     lock_give(&c->families_lock);
@@ -257,7 +261,8 @@ void cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg)
             map64_remove(&w->ended, c->v[i].ref);
     }
     for (size_t i = 0; i < c->n && w->ended.count; i++) { /* in the order of the page, each once */
-        if (c->v[i].kind == KNOWN_SERIES && c->v[i].tracked + 1 == c->round && map64_remove(&w->ended, c->v[i].ref))
+        if (c->v[i].kind == KNOWN_SERIES && c->v[i].tracked + 1 == c->round &&
+            map64_remove(&w->ended, c->v[i].ref))
             ended(arg, c->v[i].ref);
     }
     ASSERT(w->ended.count == 0); /* C2 */
@@ -272,7 +277,8 @@ static void count_series(struct scrape_cache *c)
 
 static void keep_order(struct scrape_cache *c, const uint32_t *order, size_t n)
 {
-    ASSERT(n >= c->n); /* C1: each line that stays is in the page, and they stand as they first came */
+    ASSERT(n >=
+           c->n); /* C1: each line that stays is in the page, and they stand as they first came */
     mem_free(c->order);
     c->order = n == c->n ? NULL : mem_dup(order, n * sizeof *order);
     c->order_n = n;
@@ -343,7 +349,10 @@ bool cache_round_end(struct cache_walk *w, bool whole)
         forget_old(c);
         families_forget(c);
     }
-    if (!whole && (forced || c->order_n < c->n)) { /* lines that a page that failed has added are expected behind the others */
+    if (!whole &&
+        (forced ||
+         c->order_n <
+             c->n)) { /* lines that a page that failed has added are expected behind the others */
         mem_free(c->order);
         c->order = NULL;
         c->order_n = c->n;

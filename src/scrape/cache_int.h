@@ -32,8 +32,8 @@ struct known {
     series_ref ref; /* KNOWN_COMMENT: 1 + place of its family; 0: it is about none */
     uint32_t n;     /* length of the series, or of the whole comment */
     uint32_t seen, tracked;
-    uint8_t kind;   /* enum known_kind */
-    uint8_t type;   /* what a TYPE line sets: 1 + enum expfmt_type; else 0 */
+    uint8_t kind; /* enum known_kind */
+    uint8_t type; /* what a TYPE line sets: 1 + enum expfmt_type; else 0 */
 };
 _Static_assert(sizeof(struct known) == 32, "a million of them");
 
@@ -43,7 +43,7 @@ struct family {
     struct str name; /* one heap block for each text; name.n == 0: a free place */
     struct str help, unit;
     enum expfmt_type type;
-    uint32_t seen;    /* up to date after a page that differed from the one before */
+    uint32_t seen; /* up to date after a page that differed from the one before */
 };
 
 struct scrape_cache {
@@ -64,21 +64,23 @@ struct scrape_cache {
 };
 void cache_init(struct scrape_cache *c);
 void cache_deinit(struct scrape_cache *c);
-void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit, void *arg); /* any thread */
+void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit,
+                         void *arg); /* any thread */
 /* The family has a name. Texts are copied. Returns the family's place. */
-size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const struct expfmt_parser *p);
+size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
+                          const struct expfmt_parser *p);
 
 /* The walk over one page. Its memory is the thread's, and used for one target after the other. */
 struct cache_walk {
     struct scrape_cache *c;
-    size_t at;             /* next expected place in the page's order */
-    bool differs;          /* the page is not the last one: `order` is written and `index` is there */
-    bool look_for_ended;   /* a series was there, but without a sample that is tracked */
+    size_t at;           /* next expected place in the page's order */
+    bool differs;        /* the page is not the last one: `order` is written and `index` is there */
+    bool look_for_ended; /* a series was there, but without a sample that is tracked */
     uint32_t *order;
     size_t order_n, order_capacity;
-    uint32_t *index;       /* open addressing by hash: 1 + place in c->v; 0: free */
+    uint32_t *index; /* open addressing by hash: 1 + place in c->v; 0: free */
     size_t index_size, index_capacity;
-    struct known *moved;   /* for putting c->v into the page's order */
+    struct known *moved; /* for putting c->v into the page's order */
     uint32_t *places;
     size_t moved_capacity, places_capacity;
     struct map64 ended;
@@ -94,7 +96,8 @@ static inline struct known *cache_expected(const struct cache_walk *w)
         return NULL;
     return &c->v[c->order ? c->order[w->at] : w->at];
 }
-void cache_note(struct cache_walk *w, const struct known *k); /* the page has k next, though not as expected */
+void cache_note(struct cache_walk *w,
+                const struct known *k); /* the page has k next, though not as expected */
 /* The page went on with k. */
 static inline void cache_pass(struct cache_walk *w, const struct known *k)
 {

@@ -25,7 +25,9 @@ static bool syntax_of(struct str media_type, enum expfmt_syntax *syntax)
 static enum expfmt_syntax syntax_of_protocol(enum scrape_protocol p)
 {
     return p == SCRAPE_PROTO ? EXPFMT_SYNTAX_PROTOBUF
-           : p == SCRAPE_OPENMETRICS_1_0_0 || p == SCRAPE_OPENMETRICS_0_0_1 ? EXPFMT_SYNTAX_OPENMETRICS : EXPFMT_SYNTAX_TEXT;
+           : p == SCRAPE_OPENMETRICS_1_0_0 || p == SCRAPE_OPENMETRICS_0_0_1
+               ? EXPFMT_SYNTAX_OPENMETRICS
+               : EXPFMT_SYNTAX_TEXT;
 }
 
 bool content_syntax(const struct scrape_config *config, struct str content_type, struct arena *a,
@@ -42,13 +44,18 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
     }
     struct str shown = go_quote_in(a, content_type);
     if (content_type.n == 0)
-        err_set(err, ERR_INVALID, "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol "
-                                  "specified for target");
+        err_set(err, ERR_INVALID,
+                "non-compliant scrape target sending blank Content-Type and no "
+                "fallback_scrape_protocol "
+                "specified for target");
     else if (!parsed)
-        err_set(err, ERR_INVALID, "cannot parse Content-Type %.*s and no fallback_scrape_protocol for target\n%.*s",
+        err_set(err, ERR_INVALID,
+                "cannot parse Content-Type %.*s and no fallback_scrape_protocol for target\n%.*s",
                 STR_ARG(shown), STR_ARG(err_text(&why)));
     else
-        err_set(err, ERR_INVALID, "received unsupported Content-Type %.*s and no fallback_scrape_protocol specified for target",
+        err_set(err, ERR_INVALID,
+                "received unsupported Content-Type %.*s and no fallback_scrape_protocol specified "
+                "for target",
                 STR_ARG(shown));
     return false;
 }

@@ -6,7 +6,7 @@
 #include "expfmt/parse.h"
 #include "scrape/scrape_config.h"
 
-MUST_CHECK bool content_syntax(const struct scrape_config *config, struct str content_type, struct arena *a,
-                               enum expfmt_syntax *syntax, struct err *err);
+MUST_CHECK bool content_syntax(const struct scrape_config *config, struct str content_type,
+                               struct arena *a, enum expfmt_syntax *syntax, struct err *err);
 
 #endif

@@ -12,7 +12,8 @@
 #include "scrape/series_int.h"
 #include "storage/start.h"
 
-#define SAMPLES_USUAL_MAX 4000000 /* more than the longest body holds of lines as exporters write them */
+#define SAMPLES_USUAL_MAX                                                                          \
+    4000000 /* more than the longest body holds of lines as exporters write them */
 
 void intake_init(struct intake *in, uint64_t seed)
 {
@@ -33,7 +34,9 @@ void intake_deinit(struct intake *in)
 static bool has_more_lines(struct str text, size_t most)
 {
     size_t lines = 0;
-    for (size_t end; lines <= most && text.n > most - lines && (end = str_find_byte(text, '\n')) != STR_NPOS; lines++)
+    for (size_t end;
+         lines <= most && text.n > most - lines && (end = str_find_byte(text, '\n')) != STR_NPOS;
+         lines++)
         text = str_from(text, end + 1);
     return lines > most;
 }
@@ -46,9 +49,12 @@ void intake_begin(struct intake *in, const struct intake_page *page)
     in->counts = (struct intake_counts){ 0 };
     in->appended = 0;
     bool own_limits = r->config->limits.body_size_bytes || r->config->limits.series;
-    in->appended_max = r->config->limits.samples ? r->config->limits.samples : own_limits ? UINT64_MAX : SAMPLES_USUAL_MAX;
+    in->appended_max = r->config->limits.samples ? r->config->limits.samples
+                       : own_limits              ? UINT64_MAX
+                                                 : SAMPLES_USUAL_MAX;
     in->too_fine = false;
-    in->too_many = !r->config->limits.samples && page->syntax != EXPFMT_SYNTAX_PROTOBUF && has_more_lines(page->body, in->appended_max);
+    in->too_many = !r->config->limits.samples && page->syntax != EXPFMT_SYNTAX_PROTOBUF &&
+                   has_more_lines(page->body, in->appended_max);
     expfmt_parser_init(&in->parser, page->syntax, page->body);
     in->parser.seed = in->seed;
     in->parser.keep_empty = true;
@@ -66,7 +72,8 @@ void intake_begin(struct intake *in, const struct intake_page *page)
 /* ---- appending ---- */
 
 /* Where samples of an entry go, and the answer. */
-static enum append_status append_value(struct intake *in, series_ref *ref, const struct labels *ls, int64_t t)
+static enum append_status append_value(struct intake *in, series_ref *ref, const struct labels *ls,
+                                       int64_t t)
 {
     const struct expfmt_parser *p = &in->parser;
     append_start(in->page.appender, ref, ls, in->start, t, p->h, p->fh);
@@ -82,7 +89,8 @@ static size_t buckets_of(const struct expfmt_parser *p)
 }
 
 /* Makes the parser's histogram coarser, and leaves out its empty buckets. */
-static void reduce(struct intake *in, struct int_histogram *h, struct float_histogram *fh, int32_t schema)
+static void reduce(struct intake *in, struct int_histogram *h, struct float_histogram *fh,
+                   int32_t schema)
 {
     struct expfmt_parser *p = &in->parser;
     ASSERT(histogram_schema_is_exponential(schema));
@@ -105,12 +113,14 @@ static bool fit_histogram(struct intake *in, struct int_histogram *h, struct flo
     struct expfmt_parser *p = &in->parser;
     uint64_t most = in->page.rules->config->limits.native_histogram_buckets;
     int32_t schema = p->h ? p->h->schema : p->fh->schema;
-    bool exponential = histogram_schema_is_exponential(schema) || (schema > HISTOGRAM_SCHEMA_MAX && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
+    bool exponential = histogram_schema_is_exponential(schema) ||
+                       (schema > HISTOGRAM_SCHEMA_MAX && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
     if (exponential && schema > in->page.rules->schema_max) {
         schema = in->page.rules->schema_max;
         reduce(in, h, fh, schema);
     }
-    if (exponential && most && buckets_of(p) > most) /* clients fill short gaps with empty buckets, which do not count */
+    if (exponential && most &&
+        buckets_of(p) > most) /* clients fill short gaps with empty buckets, which do not count */
         reduce(in, h, fh, schema);
     while (most && buckets_of(p) > most) {
         if (!exponential || schema <= HISTOGRAM_SCHEMA_MIN)
@@ -155,13 +165,15 @@ static void append_exemplars(struct intake *in, series_ref ref, int64_t t, bool 
             continue;
         MEM_RESERVE(in->exemplars, in->exemplars_capacity, n + 1);
         struct exemplar *e = &in->exemplars[n];
-        *e = (struct exemplar){ .value = p->exemplar_value, .t = p->exemplar_has_t ? p->exemplar_t : t,
+        *e = (struct exemplar){ .value = p->exemplar_value,
+                                .t = p->exemplar_has_t ? p->exemplar_t : t,
                                 .has_t = p->exemplar_has_t };
         n += expfmt_exemplar(p, &in->memory, &e->labels, &ignored);
     }
     mem_sort(in->exemplars, n, sizeof *in->exemplars, by_time);
     for (size_t i = 0; i < n; i++)
-        refused += append_exemplar(in->page.appender, ref, &in->exemplars[i]) == APPEND_EXEMPLAR_OUT_OF_ORDER;
+        refused += append_exemplar(in->page.appender, ref, &in->exemplars[i]) ==
+                   APPEND_EXEMPLAR_OUT_OF_ORDER;
     if (refused && refused == n) { /* else a part of them was there before, which is usual */
         in->counts.exemplars_out_of_order += refused;
         counter_add_shared(&in->page.stats->exemplars_out_of_order, refused);
@@ -177,7 +189,8 @@ static enum series_fate labels_for_entry(struct intake *in, struct labels *ls, s
     const struct intake_rules *r = in->page.rules;
     if (!expfmt_labels(&in->parser, &in->memory, &exposed, &duplicate, err))
         return SERIES_REFUSED;
-    enum series_fate fate = series_for(r->config, r->target, exposed, duplicate, &in->memory, ls, err);
+    enum series_fate fate =
+        series_for(r->config, r->target, exposed, duplicate, &in->memory, ls, err);
     if (fate == SERIES_TOO_WIDE)
         counter_add_shared(&in->page.stats->exceeded_label_limits, 1);
     return fate;
@@ -189,7 +202,8 @@ static bool count_refusal(struct intake *in, enum append_status status, struct e
     struct scrape_stats *st = in->page.stats;
     switch (status) {
     case APPEND_SERIES_CAPPED: /* the store counts them; the next page tries again */
-    case APPEND_OK: return true;
+    case APPEND_OK:
+        return true;
     case APPEND_OUT_OF_ORDER:
         in->counts.out_of_order++;
         counter_add_shared(&st->out_of_order, 1);
@@ -209,9 +223,11 @@ static bool count_refusal(struct intake *in, enum append_status status, struct e
     case APPEND_EXEMPLAR_DUPLICATE:
     case APPEND_EXEMPLAR_OUT_OF_ORDER:
     case APPEND_EXEMPLAR_TOO_LONG:
-    case APPEND_REFUSED: break;
+    case APPEND_REFUSED:
+        break;
     }
-    struct str why = in->page.appender->detail.code ? err_text(&in->page.appender->detail) : append_status_text(status);
+    struct str why = in->page.appender->detail.code ? err_text(&in->page.appender->detail)
+                                                    : append_status_text(status);
     return err_set(err, ERR_INVALID, "%.*s", STR_ARG(why));
 }
 
@@ -227,13 +243,15 @@ static void drop(struct intake *in, struct known *k, struct expfmt_mark mark)
     }
 }
 
-static void remember(struct intake *in, struct known *k, struct expfmt_mark mark, series_ref ref, bool taken, bool tracked)
+static void remember(struct intake *in, struct known *k, struct expfmt_mark mark, series_ref ref,
+                     bool taken, bool tracked)
 {
     uint32_t round = in->page.cache->round;
     if (k) {
         k->seen = round;
         cache_pass(&in->walk, k);
-    } else if (taken) { /* else it is new next time, too: there is nothing of it whose end could be marked */
+    } else if (
+        taken) { /* else it is new next time, too: there is nothing of it whose end could be marked */
         k = cache_add(&in->walk, mark, KNOWN_SERIES);
         in->counts.added += !in->too_many && !in->too_fine;
     } else {
@@ -244,7 +262,8 @@ static void remember(struct intake *in, struct known *k, struct expfmt_mark mark
         cache_track(&in->walk, k, taken && tracked);
 }
 
-static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark mark, struct err *err)
+static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark mark,
+                        struct err *err)
 {
     const struct expfmt_parser *p = &in->parser;
     const struct scrape_config *config = in->page.rules->config;
@@ -265,7 +284,8 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
         return true;
     }
     if (!k && UNLIKELY(config->limits.series && in->page.cache->series >= config->limits.series)) {
-        in->counts.left_out++; /* the next page tries again: what the target had before may have ended */
+        in->counts
+            .left_out++; /* the next page tries again: what the target had before may have ended */
         return true;
     }
     if (in->memory.used_bytes)
@@ -274,7 +294,9 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
         fate = labels_for_entry(in, &ls, err);
     if (fate == SERIES_KEPT && !again) {
         limited = !within_limits(in, &h, &fh);
-        status = limited ? APPEND_OK : t > in->page.t_max ? APPEND_OUT_OF_BOUNDS : append_value(in, &ref, k ? NULL : &ls, t);
+        status = limited              ? APPEND_OK
+                 : t > in->page.t_max ? APPEND_OUT_OF_BOUNDS
+                                      : append_value(in, &ref, k ? NULL : &ls, t);
         if (UNLIKELY(status == APPEND_UNKNOWN_SERIES) && k) { /* the store has forgotten it */
             fate = labels_for_entry(in, &ls, err);
             if (fate == SERIES_KEPT)
@@ -304,14 +326,19 @@ static size_t take_steady(struct intake *in, size_t most)
     const uint32_t round = in->page.cache->round;
     const int64_t t = in->page.t;
     size_t n = 0;
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros || t > in->page.t_max || in->appended >= in->appended_max)
+    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros || t > in->page.t_max ||
+        in->appended >= in->appended_max)
         return 0;
-    most = most < in->appended_max - in->appended ? most : (size_t)(in->appended_max - in->appended);
+    most =
+        most < in->appended_max - in->appended ? most : (size_t)(in->appended_max - in->appended);
     a->options.may_be_refused = true;
-    for (struct known *k; n < most && (k = cache_expected(&in->walk)) && k->kind == KNOWN_SERIES && k->seen != round; n++) {
+    for (struct known *k;
+         n < most && (k = cache_expected(&in->walk)) && k->kind == KNOWN_SERIES && k->seen != round;
+         n++) {
         const size_t at = p->at;
         double v;
-        if (!expfmt_skip_plain(p, (struct expfmt_mark){ k->hash, k->n }, &v) || append_sample(a, &k->ref, NULL, t, v) != APPEND_OK) {
+        if (!expfmt_skip_plain(p, (struct expfmt_mark){ k->hash, k->n }, &v) ||
+            append_sample(a, &k->ref, NULL, t, v) != APPEND_OK) {
             p->at = at;
             break;
         }
@@ -338,7 +365,9 @@ static void take_comment(struct intake *in, enum expfmt_entry entry)
 {
     struct scrape_cache *c = in->page.cache;
     struct expfmt_mark mark = expfmt_mark(&in->parser, entry);
-    size_t family = entry == EXPFMT_COMMENT || in->parser.family.n == 0 ? 0 : 1 + cache_set_metadata(c, entry, &in->parser);
+    size_t family = entry == EXPFMT_COMMENT || in->parser.family.n == 0
+                        ? 0
+                        : 1 + cache_set_metadata(c, entry, &in->parser);
     if (mark.n == 0)
         return;
     struct known *k = recognise(in, mark, true);
@@ -357,7 +386,8 @@ static void mark_ended(void *arg, series_ref ref)
     struct intake *in = arg;
     struct appender *a = in->page.appender;
     a->options.discard_out_of_order = true;
-    append_sample(a, &ref, NULL, in->page.t, stale_nan()); /* refused: the target has come back in the meantime */
+    append_sample(a, &ref, NULL, in->page.t,
+                  stale_nan()); /* refused: the target has come back in the meantime */
     a->options.discard_out_of_order = false;
 }
 
@@ -375,7 +405,8 @@ static enum intake_state finish(struct intake *in, struct err *err)
     if (in->too_many || in->too_fine)
         return INTAKE_FAILED;
     ASSERT(in->appended <= in->appended_max); /* I2 */
-    ASSERT(in->counts.added <= in->counts.kept && in->counts.kept + in->counts.left_out <= in->counts.scraped);
+    ASSERT(in->counts.added <= in->counts.kept &&
+           in->counts.kept + in->counts.left_out <= in->counts.scraped);
     cache_each_ended(&in->walk, mark_ended, in);
     cache_round_end(&in->walk, true);
     return INTAKE_DONE;

@@ -19,9 +19,10 @@
 struct intake_rules {
     const struct scrape_config *config;
     struct labels target; /* public labels */
-    bool native_histograms, always_classic_histograms, classic_to_nhcb; /* the target's own labels may differ from the job */
-    bool type_and_unit;   /* become labels */
-    int32_t schema_max;   /* of native histograms */
+    bool native_histograms, always_classic_histograms,
+        classic_to_nhcb; /* the target's own labels may differ from the job */
+    bool type_and_unit;  /* become labels */
+    int32_t schema_max;  /* of native histograms */
 };
 
 struct intake_page {

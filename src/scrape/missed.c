@@ -8,9 +8,12 @@
 
 /* The latest time in [mint, maxt] at which a series that ms accepts has its newest sample there, not a stale one. Only the series
  * `one` counts, or all but that one. With an appender, those whose time is mint get a marker at maxt. */
-static wall_ms walk(struct querier *q, struct matchers ms, struct labels one, bool only, wall_ms mint, wall_ms maxt, struct appender *a)
+static wall_ms walk(struct querier *q, struct matchers ms, struct labels one, bool only,
+                    wall_ms mint, wall_ms maxt, struct appender *a)
 {
-    const struct select_hints hints = { .mint = mint, .maxt = maxt, .unsorted = true, .newest = a != NULL };
+    const struct select_hints hints = {
+        .mint = mint, .maxt = maxt, .unsorted = true, .newest = a != NULL
+    };
     struct err ignored = { 0 };
     struct columns c = { 0 };
     struct series_set *set;
@@ -19,7 +22,8 @@ static wall_ms walk(struct querier *q, struct matchers ms, struct labels one, bo
         return NEVER;
     set->may_reuse = true;
     for (struct series *s; series_set_next(set, &s, &ignored) && s; columns_reset(&c)) {
-        if (labels_eq(s->labels, one) != only || !series_read(s, mint, maxt, &c, &ignored) || c.n + c.hn == 0)
+        if (labels_eq(s->labels, one) != only || !series_read(s, mint, maxt, &c, &ignored) ||
+            c.n + c.hn == 0)
             continue;
         bool is_float = c.n && (!c.hn || c.t[c.n - 1] > c.ht[c.hn - 1]);
         wall_ms t = is_float ? c.t[c.n - 1] : c.ht[c.hn - 1];
@@ -27,13 +31,15 @@ static wall_ms walk(struct querier *q, struct matchers ms, struct labels one, bo
             continue;
         latest = t > latest ? t : latest;
         if (a && t == mint)
-            append_sample(a, &(series_ref){ 0 }, &s->labels, maxt, stale_nan()); /* refused if it has a sample after maxt */
+            append_sample(a, &(series_ref){ 0 }, &s->labels, maxt,
+                          stale_nan()); /* refused if it has a sample after maxt */
     }
     columns_deinit(&c);
     return latest;
 }
 
-void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall_ms started, wall_ms t)
+void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall_ms started,
+                      wall_ms t)
 {
     struct err ignored = { 0 };
     struct arena memory;
@@ -45,14 +51,18 @@ void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall
     ups.v[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = STR("up") };
     for (size_t i = 0; i < rules->target.n; i++) {
         const struct label *l = &rules->target.v[i];
-        if (!rules->config->honor_labels || str_eq(l->name, STR("job")) || str_eq(l->name, STR("instance")))
+        if (!rules->config->honor_labels || str_eq(l->name, STR("job")) ||
+            str_eq(l->name, STR("instance")))
             ups.v[ups.n++] = (struct matcher){ .op = MATCH_EQ, .name = l->name, .value = l->value };
     }
     if (storage_querier(st, &memory, t - LOOKBACK_MS, t, &q, &ignored)) {
         wall_ms last = walk(q, ups, up, true, q->mint, t - 1, NULL);
         /* Another target with these labels that was scraped in the same millisecond cannot be told from this one. */
         if (last != NEVER && last < started && walk(q, ups, up, false, last, last, NULL) == NEVER &&
-            storage_appender(st, &(struct append_options){ .discard_out_of_order = true, .may_be_refused = true }, &a, &ignored))
+            storage_appender(
+                st,
+                &(struct append_options){ .discard_out_of_order = true, .may_be_refused = true },
+                &a, &ignored))
             walk(q, (struct matchers){ ups.v + 1, ups.n - 1 }, up, false, last, t, a);
         querier_close(q);
     }

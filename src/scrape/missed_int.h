@@ -6,6 +6,7 @@
 #include "scrape/intake_int.h"
 
 /* The target's first scrape is committed, at t: marks what its last one before `started` had and this one has not. Errors are ignored. */
-void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall_ms started, wall_ms t);
+void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall_ms started,
+                      wall_ms t);
 
 #endif

@@ -27,8 +27,9 @@ struct pool {
 };
 struct scrape_pools {
     struct scrape_pools_options o;
-    struct lock lock; /* guards the pools and their lists against readers; taken before a target's */
-    struct pool **v;  /* by name */
+    struct lock
+        lock;        /* guards the pools and their lists against readers; taken before a target's */
+    struct pool **v; /* by name */
     size_t n;
 };
 
@@ -72,8 +73,8 @@ static struct str pool_name(const struct pool *l)
 
 struct sync {
     const struct scrape_config *config;
-    struct map64 old;     /* hash -> struct pool_target of the running list */
-    struct map64 places;  /* hash -> 1 + place in `active` */
+    struct map64 old;    /* hash -> struct pool_target of the running list */
+    struct map64 places; /* hash -> 1 + place in `active` */
     struct pool_target *active;
     size_t active_count, active_capacity;
     struct target_place *dropped;
@@ -119,7 +120,8 @@ static void look_at_target(struct sync *s, const struct target_set *set, struct 
     if (!target_labels(s->config, discovered, &s->memory, &ls, &dropped, &err)) {
         s->failed++;
         err_wrap(&err, "instance %u in group %.*s", place.at, STR_ARG(g->source));
-        log_error("Creating target failed", LOG_STR("scrape_pool", s->config->job_name), LOG_ERR(&err));
+        log_error("Creating target failed", LOG_STR("scrape_pool", s->config->job_name),
+                  LOG_ERR(&err));
     } else if (dropped) {
         drop_target(s, place);
     } else {
@@ -127,7 +129,8 @@ static void look_at_target(struct sync *s, const struct target_set *set, struct 
     }
 }
 
-static void look_at_groups(struct sync *s, struct pool *l, const struct target_set *set, bool job_changed)
+static void look_at_groups(struct sync *s, struct pool *l, const struct target_set *set,
+                           bool job_changed)
 {
     struct map64 unwanted = { 0 }; /* P3, by address: the old set still holds them */
     for (size_t g = 0; l->set && !job_changed && g < l->set->groups_count; g++)
@@ -154,15 +157,16 @@ static void check_target_limit(struct scrape_pools *p, const struct pool *l)
     struct buf why = { 0 };
     if (most && l->active_count > most) {
         counter_add_shared(&p->o.stats->exceeded_target_limit, 1);
-        buf_printf(&why, "target_limit exceeded (number of targets: %zu, limit: %llu)", l->active_count,
-                   (unsigned long long)most);
+        buf_printf(&why, "target_limit exceeded (number of targets: %zu, limit: %llu)",
+                   l->active_count, (unsigned long long)most);
     }
     for (size_t i = 0; i < l->active_count; i++)
         target_force_error(l->active[i].target, buf_view(&why));
     buf_deinit(&why);
 }
 
-static void count_sync(struct scrape_pools *p, const struct pool *l, size_t failed, struct stopwatch watch)
+static void count_sync(struct scrape_pools *p, const struct pool *l, size_t failed,
+                       struct stopwatch watch)
 {
     const struct str name = pool_name(l);
     struct scrape_stats *st = p->o.stats;
@@ -174,7 +178,8 @@ static void count_sync(struct scrape_pools *p, const struct pool *l, size_t fail
 }
 
 /* `set` is l's from now on. before: the job as it was for the running targets, if it has changed. */
-static void sync_pool(struct scrape_pools *p, struct pool *l, const struct target_set *set, const struct scrape_config *before)
+static void sync_pool(struct scrape_pools *p, struct pool *l, const struct target_set *set,
+                      const struct scrape_config *before)
 {
     struct stopwatch watch = stopwatch_start();
     struct sync s = { .config = l->job->config };
@@ -232,8 +237,8 @@ static struct pool *find(const struct scrape_pools *p, struct str name)
 static void forget_metrics(struct scrape_pools *p, struct str name)
 {
     struct scrape_stats *st = p->o.stats;
-    struct metric_vec *const vecs[] = { st->targets, st->target_limit, st->syncs, st->sync_failed, st->sync_length,
-                                        st->left_out };
+    struct metric_vec *const vecs[] = { st->targets,     st->target_limit, st->syncs,
+                                        st->sync_failed, st->sync_length,  st->left_out };
     for (size_t i = 0; i < ARRAY_LEN(vecs); i++)
         metric_vec_remove(vecs[i], &name);
 }
@@ -271,7 +276,8 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
         if (!old[i]->gone)
             continue;
         for (size_t k = 0; k < old[i]->active_count; k++)
-            p->o.stop(p->o.arg, old[i]->active[k].target, false); /* upstream: what a reload removes gets no marks */
+            p->o.stop(p->o.arg, old[i]->active[k].target,
+                      false); /* upstream: what a reload removes gets no marks */
         forget_metrics(p, pool_name(old[i]));
         pool_free(old[i]);
     }
@@ -305,8 +311,13 @@ void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *a
     for (size_t i = 0; i < p->n; i++) {
         const struct pool *l = p->v[i];
         const struct scrape_pool_view view = {
-            .name = pool_name(l), .config = l->job->config, .set = l->set, .active = l->active,
-            .active_count = l->active_count, .dropped = l->dropped, .dropped_count = l->dropped_count,
+            .name = pool_name(l),
+            .config = l->job->config,
+            .set = l->set,
+            .active = l->active,
+            .active_count = l->active_count,
+            .dropped = l->dropped,
+            .dropped_count = l->dropped_count,
             .dropped_total = l->dropped_total,
         };
         visit(arg, &view);
@@ -314,7 +325,8 @@ void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *a
     lock_give(&p->lock);
 }
 
-void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit, void *arg)
+void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
+                          void *arg)
 {
     lock_take(&t->lock); /* the cache goes only under it */
     if (t->cache)

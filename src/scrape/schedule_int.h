@@ -11,12 +11,14 @@
 
 #include "base/clock.h"
 
-#define BEATS        8
-#define BEAT_SCRAPES 8 /* on average, at most: they are all asked within the tolerance of their time */
+#define BEATS 8
+#define BEAT_SCRAPES                                                                               \
+    8 /* on average, at most: they are all asked within the tolerance of their time */
 
 struct beats { /* of one thread; zeroed: nobody is on any */
     int64_t scrapes_a_day[BEATS];
-    int64_t clocks_apart_ms; /* wall less monotonic, the same for all, so that one wake-up serves a beat */
+    int64_t
+        clocks_apart_ms; /* wall less monotonic, the same for all, so that one wake-up serves a beat */
 };
 struct schedule {
     int64_t interval_ms;
@@ -27,7 +29,8 @@ struct schedule {
 /* The beat that is nearest to a target; those of one belong on the same thread. `hash` is the target's, mixed with a seed that differs
  * between replicas, so that they do not scrape at the same moment. */
 size_t schedule_beat(int64_t interval_ms, uint64_t hash);
-void schedule_begin(struct schedule *s, struct beats *beats, mono_ms now, wall_ms wall, int64_t interval_ms, uint64_t hash);
+void schedule_begin(struct schedule *s, struct beats *beats, mono_ms now, wall_ms wall,
+                    int64_t interval_ms, uint64_t hash);
 void schedule_end(struct schedule *s); /* leaves its beat */
 /* A turn begins: moves `due` to the next one and returns the samples' time: the ideal one if it is at most tolerance_ms
  * (and 1 % of the interval) ago, because equal distances take less room in the store. tolerance_ms < 0: never. */

@@ -27,7 +27,8 @@ struct scrape_job {
     struct arena memory;
 };
 /* Takes over one reference of the owner. */
-struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner, void (*release)(void *owner));
+struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner,
+                                  void (*release)(void *owner));
 struct scrape_job *scrape_job_retain(struct scrape_job *j);
 void scrape_job_release(struct scrape_job *j); /* any thread; NULL is fine */
 
@@ -81,6 +82,7 @@ struct target_metadata {
     enum series_type type;
 };
 typedef void target_metadata_visit(void *arg, const struct target_metadata *m);
-void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit, void *arg); /* only empty: all */
+void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
+                          void *arg); /* only empty: all */
 
 #endif

@@ -29,66 +29,81 @@ struct str name_escaping_text(enum name_escaping e)
 
 /* ---- The table ---- */
 
-#define SETTING(kind_, field_, key_, ...) kind_(struct scrape_config, settings.field_, key_, __VA_ARGS__)
-#define LIMIT(field_, key_, doc_) \
-    BIND_U64(struct scrape_config, settings.limits.field_, key_, doc_, .go_type = "uint", .inherit = true)
+#define SETTING(kind_, field_, key_, ...)                                                          \
+    kind_(struct scrape_config, settings.field_, key_, __VA_ARGS__)
+#define LIMIT(field_, key_, doc_)                                                                  \
+    BIND_U64(struct scrape_config, settings.limits.field_, key_, doc_, .go_type = "uint",          \
+             .inherit = true)
 
 static const struct bind scrape_fields[] = {
     BIND_STR(struct scrape_config, job_name, "job_name", "Unique; the label `job`.", .always = true,
              .required = "job_name is empty"),
-    BIND_BOOL(struct scrape_config, honor_labels, "honor_labels", "Labels of the page win over those of the target."),
-    BIND_BOOL(struct scrape_config, honor_timestamps, "honor_timestamps", "Times of the page are kept.",
-              .fallback = "true", .always = true),
+    BIND_BOOL(struct scrape_config, honor_labels, "honor_labels",
+              "Labels of the page win over those of the target."),
+    BIND_BOOL(struct scrape_config, honor_timestamps, "honor_timestamps",
+              "Times of the page are kept.", .fallback = "true", .always = true),
     BIND_BOOL(struct scrape_config, track_timestamps_staleness, "track_timestamps_staleness",
               "Series with times of their own get stale markers, too.", .always = true),
-    BIND_STR_LISTS(struct scrape_config, params, "params", "Query parameters.", .go_type = "url.Values"),
-    SETTING(BIND_SCALAR, interval_ms, "scrape_interval", "How often.", &duration_scalar, .inherit = true),
-    SETTING(BIND_SCALAR, timeout_ms, "scrape_timeout", "When a scrape is given up.", &duration_scalar, .inherit = true),
-    SETTING(BIND_STRS, protocols, "scrape_protocols", "Formats to negotiate, best first.", .inherit = true,
-            .go_type = "[]config.ScrapeProtocol"),
+    BIND_STR_LISTS(struct scrape_config, params, "params", "Query parameters.",
+                   .go_type = "url.Values"),
+    SETTING(BIND_SCALAR, interval_ms, "scrape_interval", "How often.", &duration_scalar,
+            .inherit = true),
+    SETTING(BIND_SCALAR, timeout_ms, "scrape_timeout", "When a scrape is given up.",
+            &duration_scalar, .inherit = true),
+    SETTING(BIND_STRS, protocols, "scrape_protocols", "Formats to negotiate, best first.",
+            .inherit = true, .go_type = "[]config.ScrapeProtocol"),
     BIND_STR(struct scrape_config, fallback_protocol_text, "fallback_scrape_protocol",
              "The format of answers that do not name one.", .go_type = "config.ScrapeProtocol"),
-    SETTING(BIND_TRISTATE, native_histograms, "scrape_native_histograms", "Whether native histograms are taken.",
-            .inherit = true),
+    SETTING(BIND_TRISTATE, native_histograms, "scrape_native_histograms",
+            "Whether native histograms are taken.", .inherit = true),
     SETTING(BIND_TRISTATE, always_classic_histograms, "always_scrape_classic_histograms",
             "Keep classic histograms beside native ones.", .inherit = true),
     SETTING(BIND_TRISTATE, classic_to_nhcb, "convert_classic_histograms_to_nhcb",
             "Store classic histograms as native ones.", .inherit = true),
-    SETTING(BIND_STR, failure_log_file, "scrape_failure_log_file", "File of the scrape failure log.", .inherit = true),
-    BIND_STR(struct scrape_config, metrics_path, "metrics_path", "Path of the page.", .fallback = "/metrics"),
+    SETTING(BIND_STR, failure_log_file, "scrape_failure_log_file",
+            "File of the scrape failure log.", .inherit = true),
+    BIND_STR(struct scrape_config, metrics_path, "metrics_path", "Path of the page.",
+             .fallback = "/metrics"),
     BIND_STR(struct scrape_config, scheme, "scheme", "http or https.", .fallback = "http"),
-    BIND_BOOL(struct scrape_config, enable_compression, "enable_compression", "Ask for compressed pages.",
-              .fallback = "true", .always = true),
-    SETTING(BIND_SCALAR, limits.body_size_bytes, "body_size_limit", "Largest page; 0: none.", &size_scalar,
-            .inherit = true),
+    BIND_BOOL(struct scrape_config, enable_compression, "enable_compression",
+              "Ask for compressed pages.", .fallback = "true", .always = true),
+    SETTING(BIND_SCALAR, limits.body_size_bytes, "body_size_limit", "Largest page; 0: none.",
+            &size_scalar, .inherit = true),
     LIMIT(samples, "sample_limit", "Most samples of a scrape; 0: none."),
-    BIND_U64(struct scrape_config, settings.limits.series, "series_limit",
-             "Most series of a target: then new ones are left out, and those it has go on. 0: none.", .go_type = "uint"),
+    BIND_U64(
+        struct scrape_config, settings.limits.series, "series_limit",
+        "Most series of a target: then new ones are left out, and those it has go on. 0: none.",
+        .go_type = "uint"),
     LIMIT(targets, "target_limit", "Most targets; 0: none."),
     LIMIT(labels, "label_limit", "Most labels of a sample; 0: none."),
     LIMIT(label_name_length, "label_name_length_limit", "Longest label name; 0: none."),
     LIMIT(label_value_length, "label_value_length_limit", "Longest label value; 0: none."),
-    BIND_U64(struct scrape_config, settings.limits.native_histogram_buckets, "native_histogram_bucket_limit",
+    BIND_U64(struct scrape_config, settings.limits.native_histogram_buckets,
+             "native_histogram_bucket_limit",
              "Most buckets of a native histogram; more are merged. 0: none.", .go_type = "uint"),
     BIND_F64(struct scrape_config, settings.limits.native_histogram_min_bucket_factor,
              "native_histogram_min_bucket_factor", "Buckets that grow by less are merged."),
-    LIMIT(keep_dropped_targets, "keep_dropped_targets", "How many dropped targets are remembered; 0: all."),
-    SETTING(BIND_SCALAR, validation, "metric_name_validation_scheme", "utf8 or legacy.", &name_validation_scalar,
-            .inherit = true),
-    SETTING(BIND_STR, escaping, "metric_name_escaping_scheme", "allow-utf-8, underscores, dots or values.",
-            .inherit = true),
-    SETTING(BIND_TRISTATE, extra_metrics, "extra_scrape_metrics", "Report limits and timeouts as series.",
-            .inherit = true),
+    LIMIT(keep_dropped_targets, "keep_dropped_targets",
+          "How many dropped targets are remembered; 0: all."),
+    SETTING(BIND_SCALAR, validation, "metric_name_validation_scheme", "utf8 or legacy.",
+            &name_validation_scalar, .inherit = true),
+    SETTING(BIND_STR, escaping, "metric_name_escaping_scheme",
+            "allow-utf-8, underscores, dots or values.", .inherit = true),
+    SETTING(BIND_TRISTATE, extra_metrics, "extra_scrape_metrics",
+            "Report limits and timeouts as series.", .inherit = true),
     BIND_INLINE(struct scrape_config, http, &http_client_config_inline_bind),
-    BIND_RELABEL(struct scrape_config, relabel, "relabel_configs", "Rules for targets, before they are scraped."),
-    BIND_RELABEL(struct scrape_config, metric_relabel, "metric_relabel_configs", "Rules for samples, before they are stored."),
+    BIND_RELABEL(struct scrape_config, relabel, "relabel_configs",
+                 "Rules for targets, before they are scraped."),
+    BIND_RELABEL(struct scrape_config, metric_relabel, "metric_relabel_configs",
+                 "Rules for samples, before they are stored."),
     BIND_INLINE(struct scrape_config, discovery, &discovery_configs_bind),
 };
 
 static bool scrape_check(struct binding *b, void *object, struct err *err)
 {
     struct scrape_config *c = object;
-    return discovery_configs_check(&c->discovery, err) && http_client_config_check(b, &c->http, err) &&
+    return discovery_configs_check(&c->discovery, err) &&
+           http_client_config_check(b, &c->http, err) &&
            (c->relabel_count || static_targets_check(&c->discovery, err)) &&
            relabel_rules_check_null(c->relabel, c->relabel_count,
                                     "empty or null target relabeling rule in scrape config", err) &&
@@ -112,7 +127,8 @@ static bool find_protocol(struct str text, enum scrape_protocol *p)
 static bool unknown_protocol(struct str text, struct err *err)
 {
     return err_set(err, ERR_INVALID,
-                   "unknown scrape protocol %.*s, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 PrometheusProto "
+                   "unknown scrape protocol %.*s, supported: [OpenMetricsText0.0.1 "
+                   "OpenMetricsText1.0.0 PrometheusProto "
                    "PrometheusText0.0.4 PrometheusText1.0.0]",
                    STR_ARG(text));
 }
@@ -122,7 +138,8 @@ static bool duplicated_protocol(struct str_list protocols, struct err *err)
     struct buf all = { 0 };
     for (size_t i = 0; i < protocols.n; i++)
         buf_printf(&all, "%s%.*s", i ? " " : "", STR_ARG(protocols.v[i]));
-    err_set(err, ERR_INVALID, "duplicated protocol in scrape_protocols, got [%.*s]", STR_ARG(buf_view(&all)));
+    err_set(err, ERR_INVALID, "duplicated protocol in scrape_protocols, got [%.*s]",
+            STR_ARG(buf_view(&all)));
     buf_deinit(&all);
     return false;
 }
@@ -157,7 +174,8 @@ static void inherit_protocols(struct scrape_settings *s, const struct scrape_set
     if (!s->protocols.v)
         s->protocols = global->protocols;
     if (!s->protocols.v)
-        s->protocols = scrape_protocols_from(s->native_histograms == TRISTATE_TRUE ? SCRAPE_PROTO : SCRAPE_PROTO + 1);
+        s->protocols = scrape_protocols_from(
+            s->native_histograms == TRISTATE_TRUE ? SCRAPE_PROTO : SCRAPE_PROTO + 1);
 }
 
 static bool finish_protocols(struct scrape_config *c, struct err *err)
@@ -165,7 +183,8 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
     struct str_list protocols = c->settings.protocols;
     struct err why;
     if (!scrape_protocols_check(protocols, &why))
-        return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text, bind_quote(c->job_name).text);
+        return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text,
+                       bind_quote(c->job_name).text);
     ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* none is there twice */
     for (size_t i = 0; i < protocols.n; i++)
         find_protocol(protocols.v[i], &c->protocols[i]);
@@ -184,17 +203,20 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
 static bool unknown_escaping(const char *whose, struct str text, struct err *err)
 {
     return err_set(err, ERR_INVALID,
-                   "unknown %s name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or "
+                   "unknown %s name escaping method specified, must be one of 'allow-utf-8', "
+                   "'underscores', 'dots', or "
                    "'values', got %s",
                    whose, bind_quote(text).text);
 }
 
 static struct str escaping_of(struct str validation)
 {
-    return escaping_texts[str_eq(validation, STR("legacy")) ? ESCAPE_UNDERSCORES : ESCAPE_ALLOW_UTF8];
+    return escaping_texts[str_eq(validation, STR("legacy")) ? ESCAPE_UNDERSCORES
+                                                            : ESCAPE_ALLOW_UTF8];
 }
 
-static bool finish_names(struct scrape_config *c, const struct scrape_settings *global, struct err *err)
+static bool finish_names(struct scrape_config *c, const struct scrape_settings *global,
+                         struct err *err)
 {
     struct scrape_settings *s = &c->settings;
     struct str inherited = global->escaping.n ? global->escaping : escaping_of(global->validation);
@@ -206,11 +228,13 @@ static bool finish_names(struct scrape_config *c, const struct scrape_settings *
     if (s->validation.n == 0)
         s->validation = global->validation;
     c->validation = str_eq(s->validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
-    c->escaping = (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts), s->escaping);
+    c->escaping =
+        (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts), s->escaping);
     if (c->escaping == ARRAY_LEN(escaping_texts))
         return unknown_escaping("scrape config", s->escaping, err);
     if (c->escaping == ESCAPE_ALLOW_UTF8 && c->validation != NAMES_UTF8)
-        return err_set(err, ERR_INVALID, "utf8 metric names requested but validation scheme is not set to UTF8");
+        return err_set(err, ERR_INVALID,
+                       "utf8 metric names requested but validation scheme is not set to UTF8");
     return true;
 }
 
@@ -223,8 +247,10 @@ static void inherit_limits(struct scrape_limits *l, const struct scrape_limits *
     l->targets = l->targets ? l->targets : global->targets;
     l->labels = l->labels ? l->labels : global->labels;
     l->label_name_length = l->label_name_length ? l->label_name_length : global->label_name_length;
-    l->label_value_length = l->label_value_length ? l->label_value_length : global->label_value_length;
-    l->keep_dropped_targets = l->keep_dropped_targets ? l->keep_dropped_targets : global->keep_dropped_targets;
+    l->label_value_length =
+        l->label_value_length ? l->label_value_length : global->label_value_length;
+    l->keep_dropped_targets =
+        l->keep_dropped_targets ? l->keep_dropped_targets : global->keep_dropped_targets;
 }
 
 /* What upstream shows of a job is never "not given". */
@@ -235,14 +261,17 @@ static bool inherit_bool(enum tristate *own, enum tristate global)
     return *own == TRISTATE_TRUE;
 }
 
-static bool inherit_times(struct scrape_config *c, const struct scrape_settings *global, struct err *err)
+static bool inherit_times(struct scrape_config *c, const struct scrape_settings *global,
+                          struct err *err)
 {
     struct scrape_settings *s = &c->settings;
     if (s->interval_ms == 0)
         s->interval_ms = global->interval_ms;
     if (s->timeout_ms > s->interval_ms)
-        return err_set(err, ERR_INVALID, "scrape timeout greater than scrape interval for scrape config with job name %s",
-                       bind_quote(c->job_name).text);
+        return err_set(
+            err, ERR_INVALID,
+            "scrape timeout greater than scrape interval for scrape config with job name %s",
+            bind_quote(c->job_name).text);
     if (s->timeout_ms == 0)
         s->timeout_ms = global->timeout_ms < s->interval_ms ? global->timeout_ms : s->interval_ms;
     ASSERT(s->timeout_ms <= s->interval_ms);
@@ -262,7 +291,8 @@ static bool finish(struct scrape_config *c, const struct scrape_settings *global
     c->native_histograms = inherit_bool(&s->native_histograms, global->native_histograms);
     c->extra_metrics = inherit_bool(&s->extra_metrics, global->extra_metrics);
     c->classic_to_nhcb = inherit_bool(&s->classic_to_nhcb, global->classic_to_nhcb);
-    c->always_classic_histograms = inherit_bool(&s->always_classic_histograms, global->always_classic_histograms);
+    c->always_classic_histograms =
+        inherit_bool(&s->always_classic_histograms, global->always_classic_histograms);
     s->start_zeros = global->start_zeros;
     inherit_protocols(s, global);
     return finish_protocols(c, err) && finish_names(c, global, err) &&
@@ -270,8 +300,8 @@ static bool finish(struct scrape_config *c, const struct scrape_settings *global
            relabel_rules_finish(c->metric_relabel, c->metric_relabel_count, c->validation, err);
 }
 
-bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings *global, struct str base, struct arena *a,
-                          struct err *err)
+bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings *global,
+                          struct str base, struct arena *a, struct err *err)
 {
     struct scrape_settings *s = &c->settings;
     if (!finish(c, global, err)) {

@@ -37,19 +37,31 @@
 #include <math.h>
 #include <unistd.h>
 
-#define THREADS_MAX    4
-#define LINES          4000                  /* a slice; some milliseconds when all are new */
-#define UNPACK_BYTES   ((size_t)1 << 20)     /* likewise */
-#define BODY_BYTES_MAX ((size_t)256 << 20)   /* of a job without body_size_limit */
-#define ALL_BODIES_MAX ((size_t)1 << 30)     /* a thread's, packed and unpacked */
-#define KEEP_BODY_BYTES ((size_t)1 << 20)    /* of a spare buffer */
-#define SPARES_MAX     16
-#define TIDY_MS        10000
-#define AHEAD_MS       (10 * 60 * 1000)      /* samples that are more than this in the future are refused */
-#define CLIENTS        16                    /* of a thread: libcurl looks through all idle connections of one, again and again */
-#define MAIL_MAX       ((size_t)1 << 20)
+#define THREADS_MAX     4
+#define LINES           4000                /* a slice; some milliseconds when all are new */
+#define UNPACK_BYTES    ((size_t)1 << 20)   /* likewise */
+#define BODY_BYTES_MAX  ((size_t)256 << 20) /* of a job without body_size_limit */
+#define ALL_BODIES_MAX  ((size_t)1 << 30)   /* a thread's, packed and unpacked */
+#define KEEP_BODY_BYTES ((size_t)1 << 20)   /* of a spare buffer */
+#define SPARES_MAX      16
+#define TIDY_MS         10000
+#define AHEAD_MS        (10 * 60 * 1000) /* samples that are more than this in the future are refused */
+#define CLIENTS                                                                                    \
+    16 /* of a thread: libcurl looks through all idle connections of one, again and again */
+#define MAIL_MAX ((size_t)1 << 20)
 
-enum report { UP, DURATION, SCRAPED, KEPT, ADDED, REPORTS_ALWAYS, TIMEOUT = REPORTS_ALWAYS, SAMPLE_LIMIT, BODY_BYTES, REPORTS };
+enum report {
+    UP,
+    DURATION,
+    SCRAPED,
+    KEPT,
+    ADDED,
+    REPORTS_ALWAYS,
+    TIMEOUT = REPORTS_ALWAYS,
+    SAMPLE_LIMIT,
+    BODY_BYTES,
+    REPORTS
+};
 static const struct str report_names[REPORTS] = {
     [UP] = STR_INIT("up"),
     [DURATION] = STR_INIT("scrape_duration_seconds"),
@@ -87,10 +99,10 @@ struct scrape {
     struct http_header headers[4];
     char timeout_text[24];
     struct http_client *client;
-    struct http_line *line;  /* NULL: always by the client */
-    bool unreachable;        /* by the line, lately */
-    unsigned files_share;    /* L6 */
-    wall_ms t;               /* of its samples; 0: there was none */
+    struct http_line *line; /* NULL: always by the client */
+    bool unreachable;       /* by the line, lately */
+    unsigned files_share;   /* L6 */
+    wall_ms t;              /* of its samples; 0: there was none */
     struct wire_time began;
     struct stopwatch watch;
     mono_ms due, asked;
@@ -98,7 +110,7 @@ struct scrape {
     size_t body_max;
     bool too_long;
     struct appender *appender;
-    struct err err;          /* why it failed */
+    struct err err; /* why it failed */
     int64_t body_bytes;
     struct scrape *prev, *next; /* all of the thread */
 };
@@ -109,15 +121,15 @@ struct shard {
     struct thread thread;
     struct mailbox *mailbox;
     struct http_client *clients[CLIENTS]; /* made when they are needed */
-    struct map64 running; /* by target */
+    struct map64 running;                 /* by target */
     struct scrape *all;
     struct beats beats;
     struct reading *spare;
     size_t spare_count, spare_idle; /* idle: so many were not needed since the last tidying */
     struct loop_timer tidy;
     size_t bodies_bytes;
-    struct arena memory;  /* of a moment */
-    struct buf scratch;   /* likewise */
+    struct arena memory; /* of a moment */
+    struct buf scratch;  /* likewise */
     struct loop_call end;
 };
 struct scraper {
@@ -177,7 +189,8 @@ static void reading_give(struct shard *sh, struct reading *r)
     buf_reset(&r->plain);
     if (r->body.capacity > KEEP_BODY_BYTES)
         buf_deinit(&r->body);
-    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES) { /* zstd's window may be as large */
+    if (sh->spare_count == SPARES_MAX ||
+        r->plain.capacity > 4 * KEEP_BODY_BYTES) { /* zstd's window may be as large */
         reading_free(r);
         return;
     }
@@ -211,7 +224,8 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
         arena_reset(&sh->memory);
         ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
         s->appender->options.is_vital = true; /* reports end the batch */
-        append_sample(s->appender, &s->reports[which], &ls, t, v); /* refused if the target has come back meanwhile */
+        append_sample(s->appender, &s->reports[which], &ls, t,
+                      v); /* refused if the target has come back meanwhile */
     }
 }
 
@@ -227,8 +241,11 @@ static bool commit(struct scrape *s)
 
 static struct intake_page page_of(const struct scrape *s)
 {
-    return (struct intake_page){ .rules = &s->rules, .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
-                                 .appender = s->appender, .stats = s->shard->scraper->o.stats, .t = s->t,
+    return (struct intake_page){ .rules = &s->rules,
+                                 .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
+                                 .appender = s->appender,
+                                 .stats = s->shard->scraper->o.stats,
+                                 .t = s->t,
                                  .t_max = clock_wall_ms() + AHEAD_MS };
 }
 
@@ -270,7 +287,8 @@ static void would_be_due(void *arg)
     struct scrape *s = arg;
     s->t = clock_wall_ms();
     s->timer.fire = mark_ends;
-    loop_timer_in(s->shard->loop, &s->timer, s->schedule.interval_ms + s->schedule.interval_ms / 10);
+    loop_timer_in(s->shard->loop, &s->timer,
+                  s->schedule.interval_ms + s->schedule.interval_ms / 10);
 }
 
 static void begin_ending(struct scrape *s)
@@ -327,14 +345,15 @@ static void warn_of_refusals(const struct scrape *s, const struct intake_counts 
     } refusals[] = {
         { n->out_of_order, "Error on ingesting out-of-order samples" },
         { n->duplicates, "Error on ingesting samples with different value but same timestamp" },
-        { n->out_of_bounds, "Error on ingesting samples that are too old or are too far into the future" },
+        { n->out_of_bounds,
+          "Error on ingesting samples that are too old or are too far into the future" },
         { n->exemplars_out_of_order, "Error on ingesting out-of-order exemplars" },
         { n->left_out, "New series are left out: the target has reached series_limit" },
     };
     for (size_t i = 0; i < ARRAY_LEN(refusals); i++) {
         if (refusals[i].n)
-            log_warn(refusals[i].text, LOG_STR("scrape_pool", s->job->config->job_name), LOG_STR("target", s->target->url),
-                     LOG_INT("num_dropped", refusals[i].n));
+            log_warn(refusals[i].text, LOG_STR("scrape_pool", s->job->config->job_name),
+                     LOG_STR("target", s->target->url), LOG_INT("num_dropped", refusals[i].n));
     }
 }
 
@@ -354,7 +373,9 @@ static void conclude(struct scrape *s, const struct intake_counts *n)
     }
     warn_of_refusals(s, n);
     if (n->left_out)
-        counter_add_shared(metric_vec_counter(sh->scraper->o.stats->left_out, &s->job->config->job_name), n->left_out);
+        counter_add_shared(
+            metric_vec_counter(sh->scraper->o.stats->left_out, &s->job->config->job_name),
+            n->left_out);
     if (s->job->config->extra_metrics)
         histogram_observe(&sh->scraper->o.stats->duration, stopwatch_seconds(s->watch));
     if (s->reading)
@@ -365,8 +386,8 @@ static void conclude(struct scrape *s, const struct intake_counts *n)
 
 static void fail(struct scrape *s, const struct intake_counts *n)
 {
-    log_debug("Scrape failed", LOG_STR("scrape_pool", s->job->config->job_name), LOG_STR("target", s->target->url),
-              LOG_ERR(&s->err));
+    log_debug("Scrape failed", LOG_STR("scrape_pool", s->job->config->job_name),
+              LOG_STR("target", s->target->url), LOG_ERR(&s->err));
     if (s->appender)
         store_nothing(s);
     conclude(s, n);
@@ -397,7 +418,7 @@ static void go_on_reading(void *arg)
 
 /* How asking went, whoever asked. */
 struct outcome {
-    int status;            /* 0: there is no whole head */
+    int status; /* 0: there is no whole head */
     struct str status_text, type, encoding;
     const struct err *err; /* no code: the body is whole */
     struct str cause;      /* err's text without the request in front */
@@ -434,7 +455,8 @@ static bool is_whole(struct scrape *s, const struct outcome *o)
         return false;
     }
     if (o->status != 200)
-        return err_set(&s->err, ERR_IO, "server returned HTTP status %.*s", STR_ARG(o->status_text));
+        return err_set(&s->err, ERR_IO, "server returned HTTP status %.*s",
+                       STR_ARG(o->status_text));
     if (s->too_long)
         return too_long(s);
     return !o->err->code || err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
@@ -462,7 +484,8 @@ static void begin_reading(struct scrape *s, struct str body, struct str content_
     }
     s->body_bytes = (int64_t)body.n;
     arena_reset(&sh->memory);
-    if ((body.n && !content_syntax(s->job->config, content_type, &sh->memory, &syntax, &s->err)) || !s->appender) {
+    if ((body.n && !content_syntax(s->job->config, content_type, &sh->memory, &syntax, &s->err)) ||
+        !s->appender) {
         fail(s, &none);
         return;
     }
@@ -532,10 +555,14 @@ static void asked(struct scrape *s, const struct outcome *o)
 static void client_done(void *arg, const struct http_result *r)
 {
     struct scrape *s = arg;
-    const struct outcome o = { .status = r->err.code ? r->head_status : r->status, .status_text = r->status_text,
-                               .type = http_header_get(r->headers, r->headers_count, STR("Content-Type")),
-                               .encoding = http_header_get(r->headers, r->headers_count, STR("Content-Encoding")),
-                               .err = &r->err, .cause = r->cause };
+    const struct outcome o = {
+        .status = r->err.code ? r->head_status : r->status,
+        .status_text = r->status_text,
+        .type = http_header_get(r->headers, r->headers_count, STR("Content-Type")),
+        .encoding = http_header_get(r->headers, r->headers_count, STR("Content-Encoding")),
+        .err = &r->err,
+        .cause = r->cause
+    };
     s->unreachable = s->unreachable && o.status == 0;
     asked(s, &o);
 }
@@ -547,7 +574,8 @@ static bool take_piece(void *arg, struct str bytes)
     if (!s->reading)
         s->reading = reading_take(sh);
     if (s->reading->body.n + bytes.n > s->body_max ||
-        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX && s->reading->body.n > KEEP_BODY_BYTES)) { /* the large ones give way */
+        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX &&
+         s->reading->body.n > KEEP_BODY_BYTES)) { /* the large ones give way */
         s->too_long = true;
         return false;
     }
@@ -584,15 +612,25 @@ static bool forced_error(struct scrape *s)
 static void started(void *arg)
 {
     struct scrape *s = arg;
-    histogram_observe(&s->shard->scraper->o.stats->start_delay, (double)(clock_mono().ms - s->due.ms) / 1000);
+    histogram_observe(&s->shard->scraper->o.stats->start_delay,
+                      (double)(clock_mono().ms - s->due.ms) / 1000);
 }
 
 static void ask_by_client(struct scrape *s, struct str redirected_to, int status)
 {
     s->call = (struct http_call){
-        .method = STR("GET"), .url = s->target->url, .headers = s->headers, .headers_count = ARRAY_LEN(s->headers),
-        .config = &s->job->config->http, .redirected_to = redirected_to, .redirect_status = status, .piece = take_piece,
-        .started = redirected_to.n ? NULL : started, .done = client_done, .arg = s, .files_share = s->files_share,
+        .method = STR("GET"),
+        .url = s->target->url,
+        .headers = s->headers,
+        .headers_count = ARRAY_LEN(s->headers),
+        .config = &s->job->config->http,
+        .redirected_to = redirected_to,
+        .redirect_status = status,
+        .piece = take_piece,
+        .started = redirected_to.n ? NULL : started,
+        .done = client_done,
+        .arg = s,
+        .files_share = s->files_share,
         .timeout_ms = s->target->timeout_ms - (clock_mono().ms - s->asked.ms),
     };
     if (s->call.timeout_ms <= 0)
@@ -613,7 +651,8 @@ static void name_request(const struct scrape *s, struct err *err)
     err_wrap(err, "Get %s", go_quoted(s->target->url).text);
 }
 
-static void line_done(void *arg, enum http_line_end end, const struct http_answer *a, const struct err *why)
+static void line_done(void *arg, enum http_line_end end, const struct http_answer *a,
+                      const struct err *why)
 {
     struct scrape *s = arg;
     struct err err = end != HTTP_LINE_ANSWERED ? *why : (struct err){ 0 };
@@ -629,7 +668,8 @@ static void line_done(void *arg, enum http_line_end end, const struct http_answe
     }
     if (a->status) {
         struct str where = http_answer_header(a, STR("Location"));
-        bool moved = a->status == 301 || a->status == 302 || a->status == 303 || a->status == 307 || a->status == 308;
+        bool moved = a->status == 301 || a->status == 302 || a->status == 303 || a->status == 307 ||
+                     a->status == 308;
         if (moved && where.n && s->job->config->http.follow_redirects) {
             if (s->reading)
                 reading_give(s->shard, s->reading);
@@ -654,11 +694,12 @@ static void ask(void *arg)
     struct intake_counts none = { 0 };
     struct wire_time now = clock_wall();
     ASSERT(s->stage == WAITING && !s->stopping); /* L1 */
-    ASSERT(!s->next_job); /* L2 */
+    ASSERT(!s->next_job);                        /* L2 */
     observe_interval(s, now);
     s->due = s->schedule.due;
     s->asked = clock_mono();
-    s->t = schedule_turn(&s->schedule, s->asked, wire_time_to_ms(now), s->shard->scraper->o.tolerance_ms);
+    s->t = schedule_turn(&s->schedule, s->asked, wire_time_to_ms(now),
+                         s->shard->scraper->o.tolerance_ms);
     s->began = now;
     s->watch = stopwatch_start();
     s->err.code = ERR_NONE;
@@ -671,7 +712,8 @@ static void ask(void *arg)
         return;
     }
     s->stage = ASKING;
-    if (s->line && !s->unreachable && (http_line_is_open(s->line) || service_files_free(1, FILES_SHARE_KEPT))) {
+    if (s->line && !s->unreachable &&
+        (http_line_is_open(s->line) || service_files_free(1, FILES_SHARE_KEPT))) {
         started(s);
         ask_by_line(s);
     } else {
@@ -684,8 +726,9 @@ static void ask(void *arg)
 static int32_t schema_for(double factor)
 {
     double floor_ = floor(-log2(log2(factor > 1 ? factor : 1.00271)));
-    return floor_ >= HISTOGRAM_SCHEMA_MAX ? HISTOGRAM_SCHEMA_MAX
-           : floor_ <= HISTOGRAM_SCHEMA_MIN ? HISTOGRAM_SCHEMA_MIN : (int32_t)floor_;
+    return floor_ >= HISTOGRAM_SCHEMA_MAX   ? HISTOGRAM_SCHEMA_MAX
+           : floor_ <= HISTOGRAM_SCHEMA_MIN ? HISTOGRAM_SCHEMA_MIN
+                                            : (int32_t)floor_;
 }
 
 /* Takes over the reference. */
@@ -697,8 +740,11 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     scrape_job_release(s->job);
     s->job = job;
     s->rules = (struct intake_rules){
-        .config = c, .target = t->visible, .native_histograms = t->native_histograms,
-        .always_classic_histograms = t->always_classic_histograms, .classic_to_nhcb = t->classic_to_nhcb,
+        .config = c,
+        .target = t->visible,
+        .native_histograms = t->native_histograms,
+        .always_classic_histograms = t->always_classic_histograms,
+        .classic_to_nhcb = t->classic_to_nhcb,
         .type_and_unit = s->shard->scraper->o.type_and_unit,
         .schema_max = schema_for(c->limits.native_histogram_min_bucket_factor),
     };
@@ -707,9 +753,11 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     struct str text = str_sub(buf_view(&seconds), 0, sizeof s->timeout_text);
     memcpy(s->timeout_text, text.p, text.n);
     s->headers[0] = (struct http_header){ STR("Accept"), job->accept };
-    s->headers[1] = (struct http_header){ STR("Accept-Encoding"), c->enable_compression ? STR("gzip") : STR("identity") };
+    s->headers[1] = (struct http_header){ STR("Accept-Encoding"),
+                                          c->enable_compression ? STR("gzip") : STR("identity") };
     s->headers[2] = (struct http_header){ STR("User-Agent"), s->shard->scraper->o.user_agent };
-    s->headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"), { s->timeout_text, text.n } };
+    s->headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"),
+                                          { s->timeout_text, text.n } };
     buf_deinit(&seconds);
     size_t most = body_limit(c);
     struct addr to;
@@ -720,7 +768,8 @@ static void set_job(struct scrape *s, struct scrape_job *job)
         http_line_free(s->line);
         s->line = NULL;
     }
-    s->body_max = most ? most + most / 64 + 1024 : BODY_BYTES_MAX; /* compressed it may be a little longer than plain */
+    s->body_max = most ? most + most / 64 + 1024
+                       : BODY_BYTES_MAX; /* compressed it may be a little longer than plain */
 }
 
 static void show_metadata_of(struct target *t, struct scrape_cache *c, bool shown)
@@ -736,7 +785,8 @@ static void show_metadata_of(struct target *t, struct scrape_cache *c, bool show
 static struct http_client *client_for(struct shard *sh, const struct target *t)
 {
     struct http_client **c = &sh->clients[t->hash / THREADS_MAX % CLIENTS];
-    const struct http_client_options options = { .user_agent = sh->scraper->o.user_agent, .many_hosts = true };
+    const struct http_client_options options = { .user_agent = sh->scraper->o.user_agent,
+                                                 .many_hosts = true };
     if (!*c)
         *c = http_client_new(sh->loop, &options);
     return *c;
@@ -758,7 +808,8 @@ static void scrape_start(struct shard *sh, struct target *t, struct scrape_job *
     sh->all = s;
     map64_put(&sh->running, (uintptr_t)t, s);
     show_metadata_of(t, &s->cache, true);
-    schedule_begin(&s->schedule, &sh->beats, clock_mono(), clock_wall_ms(), t->interval_ms, t->hash ^ sh->scraper->o.offset_seed);
+    schedule_begin(&s->schedule, &sh->beats, clock_mono(), clock_wall_ms(), t->interval_ms,
+                   t->hash ^ sh->scraper->o.offset_seed);
     loop_timer_at(sh->loop, &s->timer, s->schedule.due);
 }
 
@@ -829,19 +880,29 @@ static void deliver(void *arg, struct mail *m)
     struct shard *sh = arg;
     struct order_mail *o = container_of(m, struct order_mail, mail);
     switch (o->order) {
-    case ORDER_START: scrape_start(sh, target_retain(o->target), o->job); break;
-    case ORDER_CHANGE: scrape_change(sh, o->target, o->job); break;
-    case ORDER_STOP: scrape_stop(sh, o->target, o->mark); break;
+    case ORDER_START:
+        scrape_start(sh, target_retain(o->target), o->job);
+        break;
+    case ORDER_CHANGE:
+        scrape_change(sh, o->target, o->job);
+        break;
+    case ORDER_STOP:
+        scrape_stop(sh, o->target, o->mark);
+        break;
     }
     target_release(o->target);
     mem_free(o);
 }
 
-static void post(struct scraper *sc, enum order order, struct target *t, struct scrape_job *job, bool mark)
+static void post(struct scraper *sc, enum order order, struct target *t, struct scrape_job *job,
+                 bool mark)
 {
-    struct shard *sh = &sc->shards[schedule_beat(t->interval_ms, t->hash ^ sc->o.offset_seed) % sc->shards_count];
+    struct shard *sh =
+        &sc->shards[schedule_beat(t->interval_ms, t->hash ^ sc->o.offset_seed) % sc->shards_count];
     struct order_mail *o = MEM_NEW(struct order_mail);
-    *o = (struct order_mail){ .order = order, .target = target_retain(t), .job = job ? scrape_job_retain(job) : NULL,
+    *o = (struct order_mail){ .order = order,
+                              .target = target_retain(t),
+                              .job = job ? scrape_job_retain(job) : NULL,
                               .mark = mark };
     if (!mailbox_post_answer(sh->mailbox, &o->mail)) { /* at the end of the process */
         target_release(o->target);
@@ -911,8 +972,9 @@ bool scraper_start(const struct scraper_options *options, struct scraper **out, 
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned threads = options->threads ? options->threads : cpus > 0 ? (unsigned)cpus : 1;
     sc->o = *options;
-    const struct scrape_pools_options pools = { .stats = options->stats, .arg = sc, .start = on_start, .change = on_change,
-                                                .stop = on_stop };
+    const struct scrape_pools_options pools = {
+        .stats = options->stats, .arg = sc, .start = on_start, .change = on_change, .stop = on_stop
+    };
     sc->pools = scrape_pools_new(&pools);
     for (size_t i = 0; i < THREADS_MAX && i < threads; i++) {
         sc->shards_count++;

@@ -19,18 +19,20 @@ struct scraper;
 struct scraper_options {
     struct storage *storage;
     struct scrape_stats *stats;
-    unsigned threads;         /* 0: one for each core, four at most */
+    unsigned threads; /* 0: one for each core, four at most */
     struct str user_agent;
-    int64_t tolerance_ms;     /* --scrape.timestamp-tolerance; < 0: times are not aligned */
-    bool type_and_unit;       /* of a family become labels of its series */
-    uint64_t seed;            /* of hashes in memory */
-    uint64_t offset_seed;     /* of the place in the interval; differs between replicas */
-    wall_ms replica_since;    /* ends that were missed before this are marked; 0: none are */
+    int64_t tolerance_ms;  /* --scrape.timestamp-tolerance; < 0: times are not aligned */
+    bool type_and_unit;    /* of a family become labels of its series */
+    uint64_t seed;         /* of hashes in memory */
+    uint64_t offset_seed;  /* of the place in the interval; differs between replicas */
+    wall_ms replica_since; /* ends that were missed before this are marked; 0: none are */
     /* May be NULL. A scrape failed; for scrape_failure_log_file. Any of the scraping threads. */
-    void (*failed)(void *arg, const struct scrape_config *job, const struct target *t, struct str why);
+    void (*failed)(void *arg, const struct scrape_config *job, const struct target *t,
+                   struct str why);
     void *arg;
 };
-MUST_CHECK bool scraper_start(const struct scraper_options *options, struct scraper **out, struct err *err);
+MUST_CHECK bool scraper_start(const struct scraper_options *options, struct scraper **out,
+                              struct err *err);
 struct scrape_pools *scraper_pools(struct scraper *s);
 void scraper_stop(struct scraper *s); /* frees; NULL is fine */
 

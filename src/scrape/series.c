@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#define NAME STR("__name__")
+#define NAME        STR("__name__")
 #define SHOWN_RUNES 50 /* of names and values in errors */
 
 /* ---- target labels ---- */
@@ -28,7 +28,8 @@ static int by_length(const void *x, const void *y)
 }
 
 /* What the target says under a name that is ours moves to exported_<name>, as often as it takes. */
-static void move_clashes(struct label *v, size_t *n, struct label *clashes, size_t clashes_n, struct arena *a)
+static void move_clashes(struct label *v, size_t *n, struct label *clashes, size_t clashes_n,
+                         struct arena *a)
 {
     mem_sort(clashes, clashes_n, sizeof *clashes, by_length);
     for (size_t i = 0; i < clashes_n; i++) {
@@ -62,7 +63,8 @@ static struct labels finish(struct label *v, size_t n)
     return (struct labels){ v, kept };
 }
 
-static struct labels with_target(bool honor, struct labels target, struct labels exposed, struct arena *a)
+static struct labels with_target(bool honor, struct labels target, struct labels exposed,
+                                 struct arena *a)
 {
     struct label *v = arena_alloc_array(a, exposed.n + target.n, sizeof *v);
     struct label *clashes = arena_alloc_array(a, target.n, sizeof *clashes);
@@ -97,7 +99,8 @@ static bool names_are_valid(enum name_validation validation, struct labels ls)
     for (size_t i = 0; i < ls.n; i++) {
         const struct label *l = &ls.v[i];
         bool is_name = str_eq(l->name, NAME);
-        if (validation == NAMES_LEGACY && !(is_name ? metric_name_is_classic(l->value) : label_name_is_classic(l->name)))
+        if (validation == NAMES_LEGACY &&
+            !(is_name ? metric_name_is_classic(l->value) : label_name_is_classic(l->name)))
             return false;
         if (!label_name_is_utf8(l->name) || !utf8_valid(l->value))
             return false;
@@ -105,35 +108,42 @@ static bool names_are_valid(enum name_validation validation, struct labels ls)
     return true;
 }
 
-static enum series_fate check_lengths(const struct scrape_limits *limits, struct labels ls, const struct label *l,
-                                      struct err *err)
+static enum series_fate check_lengths(const struct scrape_limits *limits, struct labels ls,
+                                      const struct label *l, struct err *err)
 {
     if ((!limits->label_name_length || l->name.n <= limits->label_name_length) &&
         (!limits->label_value_length || l->value.n <= limits->label_value_length))
         return SERIES_KEPT;
-    struct str name = utf8_prefix(l->name, SHOWN_RUNES), metric = utf8_prefix(labels_get(ls, NAME), SHOWN_RUNES);
+    struct str name = utf8_prefix(l->name, SHOWN_RUNES),
+               metric = utf8_prefix(labels_get(ls, NAME), SHOWN_RUNES);
     if (limits->label_name_length && l->name.n > limits->label_name_length) {
-        err_set(err, ERR_LIMIT, "label_name_length_limit exceeded (metric: %.*s, label name: %.*s, length: %zu, limit: %llu)",
-                STR_ARG(metric), STR_ARG(name), l->name.n, (unsigned long long)limits->label_name_length);
+        err_set(err, ERR_LIMIT,
+                "label_name_length_limit exceeded (metric: %.*s, label name: %.*s, length: %zu, "
+                "limit: %llu)",
+                STR_ARG(metric), STR_ARG(name), l->name.n,
+                (unsigned long long)limits->label_name_length);
         return SERIES_TOO_WIDE;
     }
     struct buf value = { 0 };
     go_quote(&value, utf8_prefix(l->value, SHOWN_RUNES));
     err_set(err, ERR_LIMIT,
-            "label_value_length_limit exceeded (metric: %.*s, label name: %.*s, value: %.*s, length: %zu, limit: %llu)",
+            "label_value_length_limit exceeded (metric: %.*s, label name: %.*s, value: %.*s, "
+            "length: %zu, limit: %llu)",
             STR_ARG(metric), STR_ARG(name), STR_ARG(buf_view(&value)), l->value.n,
             (unsigned long long)limits->label_value_length);
     buf_deinit(&value);
     return SERIES_TOO_WIDE;
 }
 
-static enum series_fate check_limits(const struct scrape_limits *limits, struct labels ls, struct err *err)
+static enum series_fate check_limits(const struct scrape_limits *limits, struct labels ls,
+                                     struct err *err)
 {
     enum series_fate fate = SERIES_KEPT;
     if (limits->labels && ls.n > limits->labels) {
         struct str metric = utf8_prefix(labels_get(ls, NAME), SHOWN_RUNES);
-        err_set(err, ERR_LIMIT, "label_limit exceeded (metric: %.*s, number of labels: %zu, limit: %llu)", STR_ARG(metric),
-                ls.n, (unsigned long long)limits->labels);
+        err_set(err, ERR_LIMIT,
+                "label_limit exceeded (metric: %.*s, number of labels: %zu, limit: %llu)",
+                STR_ARG(metric), ls.n, (unsigned long long)limits->labels);
         return SERIES_TOO_WIDE;
     }
     for (size_t i = 0; fate == SERIES_KEPT && i < ls.n; i++)
@@ -150,11 +160,13 @@ static enum series_fate refuse_names(struct labels ls, struct err *err)
     return SERIES_REFUSED;
 }
 
-enum series_fate series_for(const struct scrape_config *config, struct labels target, struct labels exposed, bool duplicate,
-                            struct arena *a, struct labels *out, struct err *err)
+enum series_fate series_for(const struct scrape_config *config, struct labels target,
+                            struct labels exposed, bool duplicate, struct arena *a,
+                            struct labels *out, struct err *err)
 {
     struct labels ls = with_target(config->honor_labels, target, exposed, a);
-    if (!relabel_apply(config->metric_relabel, config->metric_relabel_count, ls, a, &ls) || ls.n == 0)
+    if (!relabel_apply(config->metric_relabel, config->metric_relabel_count, ls, a, &ls) ||
+        ls.n == 0)
         return SERIES_DROPPED;
     if (!labels_has(ls, NAME)) {
         err_set(err, ERR_INVALID, "missing metric name (__name__ label)");
@@ -165,7 +177,8 @@ enum series_fate series_for(const struct scrape_config *config, struct labels ta
     enum series_fate fate = check_limits(&config->limits, ls, err);
     for (size_t i = 1; duplicate && fate == SERIES_KEPT && i < ls.n; i++) {
         if (str_eq(ls.v[i - 1].name, ls.v[i].name)) {
-            err_set(err, ERR_INVALID, "label name \"%.*s\" is not unique: invalid sample", STR_ARG(ls.v[i].name));
+            err_set(err, ERR_INVALID, "label name \"%.*s\" is not unique: invalid sample",
+                    STR_ARG(ls.v[i].name));
             fate = SERIES_REFUSED;
         }
     }

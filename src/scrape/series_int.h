@@ -13,8 +13,9 @@ enum series_fate {
 };
 /* exposed: sorted, with labels whose value is empty; duplicate: a name is there twice. target: its public labels. *out lives
  * in the arena, and in what the others point to. */
-enum series_fate series_for(const struct scrape_config *config, struct labels target, struct labels exposed, bool duplicate,
-                            struct arena *a, struct labels *out, struct err *err);
+enum series_fate series_for(const struct scrape_config *config, struct labels target,
+                            struct labels exposed, bool duplicate, struct arena *a,
+                            struct labels *out, struct err *err);
 /* Target labels and a name; a report series of that target. */
 struct labels series_of_report(struct labels target, struct str name, struct arena *a);
 

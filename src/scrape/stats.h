@@ -6,7 +6,8 @@
 #include "base/metric.h"
 
 struct scrape_stats {
-    struct counter pools, pools_failed, pool_reloads, pool_reloads_failed, exceeded_target_limit, exceeded_label_limits;
+    struct counter pools, pools_failed, pool_reloads, pool_reloads_failed, exceeded_target_limit,
+        exceeded_label_limits;
     struct counter exceeded_body_size, exceeded_samples, exceeded_buckets, cache_flushed;
     struct counter duplicates, out_of_order, out_of_bounds, exemplars_out_of_order;
     struct metric_vec *target_limit, *targets, *syncs, *sync_failed, *sync_length, *interval_length;

@@ -17,7 +17,8 @@
 
 struct str target_health_text(enum target_health h)
 {
-    static const struct str texts[] = { [TARGET_UNKNOWN] = STR_INIT("unknown"), [TARGET_UP] = STR_INIT("up"),
+    static const struct str texts[] = { [TARGET_UNKNOWN] = STR_INIT("unknown"),
+                                        [TARGET_UP] = STR_INIT("up"),
                                         [TARGET_DOWN] = STR_INIT("down") };
     ASSERT((size_t)h < ARRAY_LEN(texts));
     return texts[h];
@@ -46,8 +47,8 @@ static struct str bool_text(bool b)
     return b ? STR("true") : STR("false");
 }
 
-struct labels target_discovered(const struct scrape_config *config, const struct target_group *group, size_t i,
-                                struct arena *a)
+struct labels target_discovered(const struct scrape_config *config,
+                                const struct target_group *group, size_t i, struct arena *a)
 {
     const struct label defaults[] = {
         { STR("job"), config->job_name },
@@ -60,7 +61,8 @@ struct labels target_discovered(const struct scrape_config *config, const struct
         { NATIVE, bool_text(config->native_histograms) },
     };
     struct labels own = group->targets[i];
-    struct label *v = arena_alloc_array(a, own.n + group->labels.n + ARRAY_LEN(defaults) + config->params.n, sizeof *v);
+    struct label *v = arena_alloc_array(
+        a, own.n + group->labels.n + ARRAY_LEN(defaults) + config->params.n, sizeof *v);
     size_t n = 0;
     for (size_t k = 0; k < own.n; k++)
         v[n++] = own.v[k];
@@ -83,7 +85,8 @@ struct labels target_discovered(const struct scrape_config *config, const struct
 
 /* ---- what can be a target ---- */
 
-static bool read_duration(struct labels ls, struct str name, const char *what, int64_t *ms, struct err *err)
+static bool read_duration(struct labels ls, struct str name, const char *what, int64_t *ms,
+                          struct err *err)
 {
     if (!duration_parse(labels_get(ls, name), ms, err))
         return err_wrap(err, "error parsing scrape %s", what);
@@ -106,23 +109,28 @@ static bool check(struct labels ls, struct arena *a, struct err *err)
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "no address");
     if (str_find_byte(address, '/') != STR_NPOS)
-        return err_set(err, ERR_INVALID, "%.*s is not a valid hostname", STR_ARG(go_quote_in(a, address)));
-    if (!read_duration(ls, INTERVAL, "interval", &interval, err) || !read_duration(ls, TIMEOUT, "timeout", &timeout, err))
+        return err_set(err, ERR_INVALID, "%.*s is not a valid hostname",
+                       STR_ARG(go_quote_in(a, address)));
+    if (!read_duration(ls, INTERVAL, "interval", &interval, err) ||
+        !read_duration(ls, TIMEOUT, "timeout", &timeout, err))
         return false;
     if (timeout > interval)
-        return err_set(err, ERR_INVALID, "scrape timeout cannot be greater than scrape interval (%.*s > %.*s)",
-                       STR_ARG(go_quote_in(a, labels_get(ls, TIMEOUT))), STR_ARG(go_quote_in(a, labels_get(ls, INTERVAL))));
+        return err_set(err, ERR_INVALID,
+                       "scrape timeout cannot be greater than scrape interval (%.*s > %.*s)",
+                       STR_ARG(go_quote_in(a, labels_get(ls, TIMEOUT))),
+                       STR_ARG(go_quote_in(a, labels_get(ls, INTERVAL))));
     for (size_t i = 0; i < ARRAY_LEN(bools); i++) {
         struct str v = labels_get(ls, bools[i].name);
         if (v.n && !num_parse_bool(v, &ignored))
-            return err_set(err, ERR_INVALID, "error parsing %s: strconv.ParseBool: parsing %.*s: invalid syntax",
+            return err_set(err, ERR_INVALID,
+                           "error parsing %s: strconv.ParseBool: parsing %.*s: invalid syntax",
                            bools[i].what, STR_ARG(go_quote_in(a, v)));
     }
     return true;
 }
 
-bool target_labels(const struct scrape_config *config, struct labels discovered, struct arena *a, struct labels *out,
-                   bool *dropped, struct err *err)
+bool target_labels(const struct scrape_config *config, struct labels discovered, struct arena *a,
+                   struct labels *out, bool *dropped, struct err *err)
 {
     struct labels ls;
     *dropped = !relabel_apply(config->relabel, config->relabel_count, discovered, a, &ls);
@@ -136,7 +144,8 @@ bool target_labels(const struct scrape_config *config, struct labels discovered,
         if (str_starts(ls.v[i].name, STR("__meta_")))
             continue;
         if (!utf8_valid(ls.v[i].value))
-            return err_set(err, ERR_INVALID, "invalid label value for %.*s: %.*s", STR_ARG(go_quote_in(a, ls.v[i].name)),
+            return err_set(err, ERR_INVALID, "invalid label value for %.*s: %.*s",
+                           STR_ARG(go_quote_in(a, ls.v[i].name)),
                            STR_ARG(go_quote_in(a, ls.v[i].value)));
         v[n++] = ls.v[i];
     }
@@ -181,8 +190,10 @@ static struct str url_of(const struct scrape_config *config, struct labels ls, s
 {
     struct buf query = { 0 }, text = { 0 };
     write_query(&query, &config->params, ls);
-    const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")), .host = labels_get(ls, ADDRESS),
-                                .path = labels_get(ls, STR("__metrics_path__")), .raw_query = buf_view(&query) };
+    const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")),
+                                .host = labels_get(ls, ADDRESS),
+                                .path = labels_get(ls, STR("__metrics_path__")),
+                                .raw_query = buf_view(&query) };
     http_url_write(&text, &u);
     buf_deinit(&query);
     return arena_str_take(a, &text);
@@ -221,7 +232,8 @@ struct target *target_new(const struct scrape_config *config, struct labels labe
                  duration_parse(labels_get(labels, TIMEOUT), &t->timeout_ms, &ignored);
     ASSERT(timed && t->timeout_ms <= t->interval_ms); /* target_labels() has checked them */
     t->native_histograms = bool_label(labels, NATIVE, config->native_histograms);
-    t->always_classic_histograms = bool_label(labels, ALWAYS_CLASSIC, config->always_classic_histograms);
+    t->always_classic_histograms =
+        bool_label(labels, ALWAYS_CLASSIC, config->always_classic_histograms);
     t->classic_to_nhcb = bool_label(labels, TO_NHCB, config->classic_to_nhcb);
     return t;
 }
@@ -241,7 +253,8 @@ void target_force_error(struct target *t, struct str why)
     lock_give(&t->lock);
 }
 
-void target_report(struct target *t, struct wire_time at, double duration_s, uint64_t left_out, const struct err *err)
+void target_report(struct target *t, struct wire_time at, double duration_s, uint64_t left_out,
+                   const struct err *err)
 {
     lock_take(&t->lock);
     t->health = err->code ? TARGET_DOWN : TARGET_UP;

@@ -22,27 +22,27 @@ struct target {
     struct labels labels;  /* all of them after relabeling, __address__ and the like included */
     struct labels visible; /* those of its series: without __ in front */
     struct str url;
-    uint64_t hash;         /* of labels and url: who has it is the same target */
+    uint64_t hash; /* of labels and url: who has it is the same target */
     int64_t interval_ms, timeout_ms;
     bool native_histograms, always_classic_histograms, classic_to_nhcb;
-    struct arena memory;   /* of the above */
+    struct arena memory; /* of the above */
 
-    struct lock lock;      /* guards what follows; taken alone */
+    struct lock lock; /* guards what follows; taken alone */
     enum target_health health;
-    struct str last_error;   /* heap; empty: none */
-    struct str forced_error; /* heap; not empty: it is not scraped, and this is why */
+    struct str last_error;        /* heap; empty: none */
+    struct str forced_error;      /* heap; not empty: it is not scraped, and this is why */
     struct wire_time last_scrape; /* WIRE_TIME_ZERO: never */
     double last_duration_s;
-    uint64_t left_out; /* series of the last page, by series_limit */
+    uint64_t left_out;          /* series of the last page, by series_limit */
     struct scrape_cache *cache; /* for its metadata; NULL: none yet */
 };
 
 /* Labels before relabeling, sorted; in the arena and in what the others point to. */
-struct labels target_discovered(const struct scrape_config *config, const struct target_group *group, size_t i,
-                                struct arena *a);
+struct labels target_discovered(const struct scrape_config *config,
+                                const struct target_group *group, size_t i, struct arena *a);
 /* The same, relabeled and checked. False with err: it cannot be a target. *dropped: relabeling dropped it. */
-MUST_CHECK bool target_labels(const struct scrape_config *config, struct labels discovered, struct arena *a,
-                              struct labels *out, bool *dropped, struct err *err);
+MUST_CHECK bool target_labels(const struct scrape_config *config, struct labels discovered,
+                              struct arena *a, struct labels *out, bool *dropped, struct err *err);
 /* What target_new() makes of these labels: who has the same hash is the same target. */
 uint64_t target_hash(const struct scrape_config *config, struct labels labels, struct arena *a);
 /* One reference. `labels` as target_labels() gave them; copied. */

@@ -29,13 +29,18 @@ struct shipper_stats {
     struct gauge compacted_done, waiting;
 };
 static const struct metric_desc descs[] = {
-    METRIC(COUNTER, struct shipper_stats, rounds, "thanos_shipper_dir_syncs_total", "Scans of the TSDB directory for blocks to upload."),
-    METRIC(COUNTER, struct shipper_stats, round_failures, "thanos_shipper_dir_sync_failures_total", "Scans of the TSDB directory that ended in an error."),
-    METRIC(COUNTER, struct shipper_stats, uploads, "thanos_shipper_uploads_total", "Blocks copied to the bucket."),
-    METRIC(COUNTER, struct shipper_stats, upload_failures, "thanos_shipper_upload_failures_total", "Attempts to copy a block to the bucket that ended in an error."),
+    METRIC(COUNTER, struct shipper_stats, rounds, "thanos_shipper_dir_syncs_total",
+           "Scans of the TSDB directory for blocks to upload."),
+    METRIC(COUNTER, struct shipper_stats, round_failures, "thanos_shipper_dir_sync_failures_total",
+           "Scans of the TSDB directory that ended in an error."),
+    METRIC(COUNTER, struct shipper_stats, uploads, "thanos_shipper_uploads_total",
+           "Blocks copied to the bucket."),
+    METRIC(COUNTER, struct shipper_stats, upload_failures, "thanos_shipper_upload_failures_total",
+           "Attempts to copy a block to the bucket that ended in an error."),
     METRIC(GAUGE, struct shipper_stats, compacted_done, "thanos_shipper_upload_compacted_done",
            "1 once --shipper.upload-compacted has no local blocks left to upload."),
-    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_waiting", "Local blocks that have not been uploaded yet."),
+    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_waiting",
+           "Local blocks that have not been uploaded yet."),
 };
 
 struct shipper {
@@ -44,7 +49,7 @@ struct shipper {
     struct str file;
     struct lock lock; /* guards done. Rank: 20 */
     struct done_list done;
-    struct buf written; /* the file's text */
+    struct buf written;         /* the file's text */
     struct bucket_blocks there; /* what the bucket has, if that was ever of interest */
     struct shipper_stats stats;
 };
@@ -109,7 +114,8 @@ static bool read_name(struct json_reader *r, void *into)
 }
 
 /* *out is sorted; false: and empty. */
-static bool read_list(struct fs *fs, struct str path, struct buf *text, struct done_list *out, struct err *err)
+static bool read_list(struct fs *fs, struct str path, struct buf *text, struct done_list *out,
+                      struct err *err)
 {
     struct arena a;
     int64_t version = 0;
@@ -119,8 +125,10 @@ static bool read_list(struct fs *fs, struct str path, struct buf *text, struct d
         { 0 },
     };
     arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = fs_read_file(fs, path, FILE_BYTES_MAX, text, err) && members_parse(&a, buf_view(text), members, 0, err) &&
-              (version == 1 || err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
+    bool ok = fs_read_file(fs, path, FILE_BYTES_MAX, text, err) &&
+              members_parse(&a, buf_view(text), members, 0, err) &&
+              (version == 1 ||
+               err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
     arena_deinit(&a);
     if (!ok)
         out->n = 0;
@@ -146,7 +154,8 @@ static void load(struct shipper *s)
         return;
     buf_reset(&s->written);
     if (err.code != ERR_NOT_FOUND)
-        log_warn("The list of shipped blocks cannot be read; the bucket is asked for each", LOG_STR("file", s->file), LOG_ERR(&err));
+        log_warn("The list of shipped blocks cannot be read; the bucket is asked for each",
+                 LOG_STR("file", s->file), LOG_ERR(&err));
 }
 
 /* In the order of the blocks here. */
@@ -161,7 +170,8 @@ static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct
             buf_printf(&text, "%s\n\t\t\"%s\"", written++ ? "," : "", v[i].ulid.text);
     }
     buf_c(&text, written ? "\n\t]\n}\n" : "]\n}\n");
-    bool ok = str_eq(buf_view(&text), buf_view(&s->written)) || fs_replace_file(s->o.fs, s->file, buf_view(&text), err);
+    bool ok = str_eq(buf_view(&text), buf_view(&s->written)) ||
+              fs_replace_file(s->o.fs, s->file, buf_view(&text), err);
     if (ok) {
         buf_reset(&s->written);
         buf_str(&s->written, buf_view(&text));
@@ -229,18 +239,23 @@ enum standing { STANDS_APART, STANDS_THERE, STANDS_ACROSS };
 
 static bool is_like(const struct bucket_block *b, struct labels external)
 {
-    return b->state == BLOCK_WHOLE && b->thanos.resolution_ms == RESOLUTION_RAW && labels_eq(b->thanos.labels, external);
+    return b->state == BLOCK_WHOLE && b->thanos.resolution_ms == RESOLUTION_RAW &&
+           labels_eq(b->thanos.labels, external);
 }
 
-static enum standing stand(const struct bucket_blocks *there, const struct block_meta *m, struct labels external)
+static enum standing stand(const struct bucket_blocks *there, const struct block_meta *m,
+                           struct labels external)
 {
     size_t found = 0;
     bool across = false;
     for (size_t i = 0; i < there->n; i++)
-        across |= is_like(there->v[i], external) && there->v[i]->meta.mint < m->maxt && m->mint < there->v[i]->meta.maxt;
+        across |= is_like(there->v[i], external) && there->v[i]->meta.mint < m->maxt &&
+                  m->mint < there->v[i]->meta.maxt;
     for (size_t k = 0; k < m->sources_count; k++)
         for (size_t i = 0; i < there->n; i++)
-            if (there->v[i]->state == BLOCK_WHOLE && block_meta_has_source(&there->v[i]->meta, &m->sources[k])) { /* also deduplicated, or downsampled */
+            if (there->v[i]->state == BLOCK_WHOLE &&
+                block_meta_has_source(&there->v[i]->meta,
+                                      &m->sources[k])) { /* also deduplicated, or downsampled */
                 found++;
                 break;
             }
@@ -249,7 +264,8 @@ static enum standing stand(const struct bucket_blocks *there, const struct block
 
 enum verdict { SHIP, NEVER, STUCK, ALREADY_THERE };
 
-static bool judge(struct shipper *s, const struct block_meta *m, struct labels external, enum verdict *v, struct err *err)
+static bool judge(struct shipper *s, const struct block_meta *m, struct labels external,
+                  enum verdict *v, struct err *err)
 {
     bool there = false, made_of_others = m->level > 1 || m->parents_count > 0;
     *v = NEVER;
@@ -264,14 +280,16 @@ static bool judge(struct shipper *s, const struct block_meta *m, struct labels e
     enum standing how = stand(&s->there, m, external);
     *v = how == STANDS_APART ? SHIP : how == STANDS_ACROSS ? STUCK : NEVER;
     if (how == STANDS_ACROSS)
-        log_warn("A block is not shipped: it overlaps blocks in the bucket, and has more than they have", LOG_CSTR("block", m->ulid.text),
-                 LOG_INT("mint", m->mint), LOG_INT("maxt", m->maxt));
+        log_warn(
+            "A block is not shipped: it overlaps blocks in the bucket, and has more than they have",
+            LOG_CSTR("block", m->ulid.text), LOG_INT("mint", m->mint), LOG_INT("maxt", m->maxt));
     return true;
 }
 
 /* ---- going ---- */
 
-static bool link_file(struct fs *fs, struct str from, struct str to, const char *name, struct err *err)
+static bool link_file(struct fs *fs, struct str from, struct str to, const char *name,
+                      struct err *err)
 {
     return fs->link(fs, PATH("%s/%s", from.p, name), PATH("%s/%s", to.p, name), err);
 }
@@ -280,7 +298,8 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
 {
     struct buf names = { 0 };
     struct str rest, name;
-    bool ok = fs_remove_tree(fs, to, err) && fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
+    bool ok = fs_remove_tree(fs, to, err) &&
+              fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
               fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(from)), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
         ok = link_file(fs, from, to, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)).p, err);
@@ -298,7 +317,8 @@ static struct labels join_labels(struct arena *a, struct labels own, struct labe
     return labels_normalize(v, own.n + external.n);
 }
 
-static bool upload(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now, struct err *err)
+static bool upload(struct shipper *s, const struct block_meta *m, struct labels external,
+                   wall_ms now, struct err *err)
 {
     ASSERT(m->stats.samples > 0); /* so it is not the mere name of one that cannot be read */
     struct arena a;
@@ -314,16 +334,19 @@ static bool upload(struct shipper *s, const struct block_meta *m, struct labels 
         t.source = s->o.source;
         /* Where there are no hard links the block goes from where it is. */
         bool linked = s->o.staged && link_block(s->o.fs, from, to, &ignored);
-        ok = bucket_block_upload(s->o.bucket, s->o.fs, linked ? to : from, &t, s->o.hashes, now, err);
+        ok = bucket_block_upload(s->o.bucket, s->o.fs, linked ? to : from, &t, s->o.hashes, now,
+                                 err);
     }
     if (s->o.staged && !fs_remove_tree(s->o.fs, to, &ignored))
-        log_warn("What was staged for the upload cannot be removed", LOG_STR("dir", to), LOG_ERR(&ignored));
+        log_warn("What was staged for the upload cannot be removed", LOG_STR("dir", to),
+                 LOG_ERR(&ignored));
     arena_deinit(&a);
     return ok;
 }
 
 /* One block that is not done with. */
-static bool ship(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now, bool *uploaded, struct err *err)
+static bool ship(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now,
+                 bool *uploaded, struct err *err)
 {
     ASSERT(!*uploaded); /* one block a round */
     enum verdict v;
@@ -340,7 +363,9 @@ static bool ship(struct shipper *s, const struct block_meta *m, struct labels ex
         counter_add(&s->stats.uploads, 1);
         log_info("upload new block", LOG_CSTR("id", m->ulid.text));
     }
-    done_with(s, (struct done){ .ulid = m->ulid, .uploaded = v == SHIP || v == ALREADY_THERE, .stuck = v == STUCK });
+    done_with(s, (struct done){ .ulid = m->ulid,
+                                .uploaded = v == SHIP || v == ALREADY_THERE,
+                                .stuck = v == STUCK });
     return true;
 }
 
@@ -352,7 +377,8 @@ static void count_waiting(struct shipper *s, const struct local *l)
     gauge_set(&s->stats.waiting, (double)n);
 }
 
-bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more, struct err *err)
+bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more,
+                   struct err *err)
 {
     struct local l = { 0 };
     struct err first = { 0 }, own = { 0 };
@@ -393,7 +419,8 @@ struct shipper *shipper_new(const struct shipper_options *o)
     arena_init(&s->texts, ARENA_NO_LIMIT);
     s->o.dir = arena_str(&s->texts, o->dir);
     s->o.source = arena_str(&s->texts, o->source);
-    s->file = arena_printf(&s->texts, "%.*s/%.*s", STR_ARG(o->dir), STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
+    s->file = arena_printf(&s->texts, "%.*s/%.*s", STR_ARG(o->dir),
+                           STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
     if (o->registry)
         metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     load(s);

@@ -18,19 +18,21 @@ struct shipper_options {
     struct str dir;       /* of the store */
     struct str file_name; /* empty: thanos.shipper.json */
     struct bucket *bucket;
-    struct str source;    /* who made the blocks: "sidecar", "ruler" */
-    bool staged;          /* somebody else removes blocks from the folder: hard links hold on to what is being uploaded */
-    bool compacted;       /* blocks of level 2 and more, too */
-    bool go_on;           /* a block that fails does not keep newer ones waiting, and may overlap */
-    bool hashes;          /* SHA-256 of each file in meta.json */
+    struct str source; /* who made the blocks: "sidecar", "ruler" */
+    bool
+        staged; /* somebody else removes blocks from the folder: hard links hold on to what is being uploaded */
+    bool compacted; /* blocks of level 2 and more, too */
+    bool go_on;     /* a block that fails does not keep newer ones waiting, and may overlap */
+    bool hashes;    /* SHA-256 of each file in meta.json */
     struct metric_registry *registry; /* NULL: nobody looks */
 };
 struct shipper;
 struct shipper *shipper_new(const struct shipper_options *o); /* texts are copied */
-void shipper_free(struct shipper *s); /* NULL is fine */
+void shipper_free(struct shipper *s);                         /* NULL is fine */
 
 /* One round. *more: a block was uploaded, and the next may be due. False: the first thing that failed; what was done is kept. */
-MUST_CHECK bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more, struct err *err);
+MUST_CHECK bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more,
+                              struct err *err);
 /* Whether the block may not go yet: it is not in the bucket, and will be. */
 bool shipper_needs(struct shipper *s, const struct ulid *u);
 /* Whether it has samples that the bucket has not, and cannot go there because it overlaps. */

@@ -11,7 +11,8 @@
 #include "base/mem.h"
 #include "model/matcher_effort.h"
 
-static const size_t LITERALS_MAX = 256; /* of an expression that is indexed; longer ones go to the rest */
+static const size_t LITERALS_MAX =
+    256; /* of an expression that is indexed; longer ones go to the rest */
 
 static uint64_t key_of(struct str name, struct str value)
 {
@@ -97,7 +98,8 @@ void silence_index_add(struct index *x, struct entry *e)
         size_t n = m ? silence_matcher_values(m, &values) : 1;
         e->spots = mem_realloc_array(e->spots, e->spots_count + n, sizeof *e->spots);
         for (size_t i = 0; i < n; i++)
-            list_add(m ? list_get(x, key_of(m->name, values[i])) : &x->rest, e, set, e->spots_count++);
+            list_add(m ? list_get(x, key_of(m->name, values[i])) : &x->rest, e, set,
+                     e->spots_count++);
     }
     ASSERT(e->spots_count >= e->value->sets_count && e->spots_count > 0); /* X1 */
 }
@@ -119,8 +121,8 @@ void silence_index_remove(struct index *x, struct entry *e)
     e->spots_count = 0;
 }
 
-static size_t match_list(const struct index_list *l, struct labels ls, void (*visit)(void *arg, struct entry *e),
-                         void *arg)
+static size_t match_list(const struct index_list *l, struct labels ls,
+                         void (*visit)(void *arg, struct entry *e), void *arg)
 {
     for (size_t i = 0; i < l->n; i++) {
         const struct silence *s = l->v[i].entry->value;
@@ -130,7 +132,8 @@ static size_t match_list(const struct index_list *l, struct labels ls, void (*vi
     return l->n;
 }
 
-size_t silence_index_match(const struct index *x, struct labels ls, void (*visit)(void *arg, struct entry *e), void *arg)
+size_t silence_index_match(const struct index *x, struct labels ls,
+                           void (*visit)(void *arg, struct entry *e), void *arg)
 {
     size_t looked = match_list(&x->rest, ls, visit, arg);
     for (size_t i = 0; x->lists.count && i < ls.n; i++) {

@@ -17,19 +17,31 @@
 #include "wire/varint.h"
 
 enum { /* field numbers */
-    MESH_SILENCE = 1, MESH_EXPIRES = 2,
-    SIL_ID = 1, SIL_MATCHERS = 2, SIL_STARTS = 3, SIL_ENDS = 4, SIL_UPDATED = 5, SIL_COMMENTS = 7, SIL_CREATED_BY = 8,
-    SIL_COMMENT = 9, SIL_ANNOTATIONS = 10, SIL_SETS = 11,
-    MATCHER_TYPE = 1, MATCHER_NAME = 2, MATCHER_PATTERN = 3,
+       MESH_SILENCE = 1,
+       MESH_EXPIRES = 2,
+       SIL_ID = 1,
+       SIL_MATCHERS = 2,
+       SIL_STARTS = 3,
+       SIL_ENDS = 4,
+       SIL_UPDATED = 5,
+       SIL_COMMENTS = 7,
+       SIL_CREATED_BY = 8,
+       SIL_COMMENT = 9,
+       SIL_ANNOTATIONS = 10,
+       SIL_SETS = 11,
+       MATCHER_TYPE = 1,
+       MATCHER_NAME = 2,
+       MATCHER_PATTERN = 3,
 };
 /* A bit for each of these numbers. */
-static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES, SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
+static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES,
+                      SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
 
 /* ---- Reading ---- */
 
 /* A walk over a record that counts, checks and remembers where things are. */
 struct survey {
-    struct str silence;                       /* the Silence message */
+    struct str silence; /* the Silence message */
     struct wire_time starts_at, ends_at, updated_at, expires_at;
     struct str id, created_by, comment;
     struct str first_comment;
@@ -259,8 +271,9 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
     for (struct str matcher; s->sets_count && pb_next_bytes(&set, 1, &matcher);)
         pb_write_str(scratch, SIL_MATCHERS, matcher);
     while (pb_next(&r, &f)) {
-        bool replaced = (f.number == SIL_MATCHERS && s->sets_count) || f.number == SIL_COMMENTS ||
-                        (s->has_comments && (f.number == SIL_CREATED_BY || f.number == SIL_COMMENT));
+        bool replaced =
+            (f.number == SIL_MATCHERS && s->sets_count) || f.number == SIL_COMMENTS ||
+            (s->has_comments && (f.number == SIL_CREATED_BY || f.number == SIL_COMMENT));
         if (!replaced)
             copy_field(scratch, &f);
     }
@@ -277,7 +290,8 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
 /* ---- Values ---- */
 
 /* Once one matcher is bad the silence matches nothing: the others are not compiled. */
-static bool fill_matcher(struct matcher *m, struct str message, bool compile, size_t *effort, struct err *why)
+static bool fill_matcher(struct matcher *m, struct str message, bool compile, size_t *effort,
+                         struct err *why)
 {
     static const enum match_op ops[] = { MATCH_EQ, MATCH_RE, MATCH_NE, MATCH_NRE };
     struct pb_reader r = { .rest = message };
@@ -296,12 +310,13 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
     if (type >= ARRAY_LEN(ops))
         return err_set(why, ERR_INVALID, "unknown matcher type %llu", (unsigned long long)type);
     m->op = ops[type];
-    return compile && matcher_init(m, m->op, m->name, m->value, why) && regex_spend(effort, m->re, why);
+    return compile && matcher_init(m, m->op, m->name, m->value, why) &&
+           regex_spend(effort, m->re, why);
 }
 
 /* The matchers of one set: fields `number` of `message`. Returns how many. */
-static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number, struct silence *s, size_t *effort,
-                            struct err *why)
+static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number,
+                            struct silence *s, size_t *effort, struct err *why)
 {
     struct pb_reader r = { .rest = message };
     size_t n = 0;
@@ -310,13 +325,14 @@ static size_t fill_matchers(struct matcher *v, struct str message, uint32_t numb
     return n;
 }
 
-static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *at, const struct survey *sv,
-                      struct err *why)
+static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *at,
+                      const struct survey *sv, struct err *why)
 {
     size_t effort = 0;
     s->sets = sets;
     if (sv->sets_count == 0 && sv->old_matchers) {
-        sets[0] = (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, &effort, why) };
+        sets[0] =
+            (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, &effort, why) };
         s->sets_count = 1;
     }
     struct pb_reader r = { .rest = sv->silence };
@@ -356,8 +372,8 @@ static void fill_annotations(struct silence *s, struct label *v, struct str sile
     s->annotations = (struct labels){ v, n };
 }
 
-struct silence *silence_from_record(struct str record, struct buf *scratch, struct wire_time *expires_at,
-                                    struct err *why)
+struct silence *silence_from_record(struct str record, struct buf *scratch,
+                                    struct wire_time *expires_at, struct err *why)
 {
     struct survey sv;
     bool ok = survey_record(record, &sv);
@@ -365,8 +381,9 @@ struct silence *silence_from_record(struct str record, struct buf *scratch, stru
     struct str ordered = put_in_order(record, &sv, scratch);
     size_t sets = sv.sets_count ? sv.sets_count : 1;
     size_t matchers = sv.sets_count ? sv.set_matchers : sv.old_matchers;
-    size_t bytes = sizeof(struct silence) + sets * sizeof(struct matchers) + matchers * sizeof(struct matcher) +
-                   sv.annotations * sizeof(struct label) + ordered.n;
+    size_t bytes = sizeof(struct silence) + sets * sizeof(struct matchers) +
+                   matchers * sizeof(struct matcher) + sv.annotations * sizeof(struct label) +
+                   ordered.n;
     struct silence *s = mem_alloc(bytes);
     struct matchers *set_v = (struct matchers *)(void *)(s + 1);
     struct matcher *matcher_v = (struct matcher *)(void *)(set_v + sets);
@@ -415,7 +432,8 @@ void silence_release(const struct silence *s)
     mem_free(counted);
 }
 
-bool silence_sets_eq(const struct matchers *a, size_t a_count, const struct matchers *b, size_t b_count)
+bool silence_sets_eq(const struct matchers *a, size_t a_count, const struct matchers *b,
+                     size_t b_count)
 {
     if (a_count != b_count)
         return false;
@@ -440,7 +458,8 @@ enum silence_state silence_state_at(const struct silence *s, struct wire_time t)
     /* Who made it says when by his own clock: an expiry has the same instant in both fields, a silence that had begun when it
      * was last written starts no later than that. Clocks between replicas differ, what happened before does not. */
     bool ended = wire_time_cmp(s->ends_at, s->updated_at) == 0;
-    bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0 || atomic_load_explicit(&s->begun, memory_order_relaxed);
+    bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0 ||
+                 atomic_load_explicit(&s->begun, memory_order_relaxed);
     if (ended || wire_time_cmp(t, s->ends_at) > 0)
         return SILENCE_EXPIRED;
     return begun || wire_time_cmp(t, s->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;

@@ -22,8 +22,9 @@ size_t silence_record_limited_bytes(struct str record);
 MUST_CHECK bool silence_record_check(struct str record, struct err *err);
 /* A value from a checked record, put in order first: field 2 filled in, old comments taken over. One reference is the
  * caller's. *why says what does not compile, if `uncompiled` is set. `scratch` is used inside. */
-struct silence *silence_from_record(struct str record, struct buf *scratch, struct wire_time *expires_at,
-                                    struct err *why);
-bool silence_sets_eq(const struct matchers *a, size_t a_count, const struct matchers *b, size_t b_count);
+struct silence *silence_from_record(struct str record, struct buf *scratch,
+                                    struct wire_time *expires_at, struct err *why);
+bool silence_sets_eq(const struct matchers *a, size_t a_count, const struct matchers *b,
+                     size_t b_count);
 
 #endif

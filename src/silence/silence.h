@@ -31,7 +31,7 @@
 #define SILENCE_MATCHERS_MAX     16384      /* of one record */
 #define SILENCE_SETS_MAX         1024
 #define SILENCE_ANNOTATIONS_MAX  4096
-#define SILENCE_ID_TEXT 36
+#define SILENCE_ID_TEXT          36
 
 enum silence_state { SILENCE_ACTIVE, SILENCE_PENDING, SILENCE_EXPIRED };
 struct str silence_state_text(enum silence_state s); /* "active", "pending", "expired" */
@@ -39,17 +39,18 @@ struct str silence_state_text(enum silence_state s); /* "active", "pending", "ex
 /* An immutable silence in one block. Texts and lists belong to it. Any thread may hold one. */
 struct silence {
     atomic_uint refs;
-    atomic_bool begun;             /* silence_store_begin(): by a peer's clock. Never unset */
-    bool inert;                    /* has no set, or one that is empty, or does not compile: matches nothing */
-    bool uncompiled;               /* a matcher does not compile: kept and passed on, never listed */
-    bool unsendable;               /* no set, or an empty one, which peers would let match everything: never sent */
+    atomic_bool begun; /* silence_store_begin(): by a peer's clock. Never unset */
+    bool inert;        /* has no set, or one that is empty, or does not compile: matches nothing */
+    bool uncompiled;   /* a matcher does not compile: kept and passed on, never listed */
+    bool
+        unsendable; /* no set, or an empty one, which peers would let match everything: never sent */
     struct str id;
-    const struct matchers *sets;   /* OR of ANDs, in stored order; usually one */
+    const struct matchers *sets; /* OR of ANDs, in stored order; usually one */
     size_t sets_count;
     struct wire_time starts_at, ends_at, updated_at;
     struct str created_by, comment;
-    struct labels annotations;     /* sorted by name; values may be empty */
-    struct str record;             /* MeshSilence, as it is sent, without the length before it */
+    struct labels annotations; /* sorted by name; values may be empty */
+    struct str record;         /* MeshSilence, as it is sent, without the length before it */
 };
 const struct silence *silence_retain(const struct silence *s); /* any thread */
 void silence_release(const struct silence *s);
@@ -61,7 +62,8 @@ struct silence_stats {
     struct gauge active, pending, expired; /* by silence_store_collect() */
     struct gauge snapshot_size, state_size, matcher_index_size, version_index_size;
     struct counter queries, query_errors, scanned, skipped, propagated;
-    struct counter maintenance, maintenance_errors, gc_errors, compile_errors_index, compile_errors_load;
+    struct counter maintenance, maintenance_errors, gc_errors, compile_errors_index,
+        compile_errors_load;
     struct histogram gc_duration, snapshot_duration, query_duration;
 };
 extern const struct metric_desc silence_metrics[];
@@ -77,13 +79,14 @@ struct silence_store;
 struct silence_store *silence_store_new(const struct silence_options *options);
 void silence_store_free(struct silence_store *st);
 struct silence_stats *silence_store_stats(struct silence_store *st);
-void silence_store_collect(struct silence_store *st, struct wire_time now); /* the gauges that need a walk */
+void silence_store_collect(struct silence_store *st,
+                           struct wire_time now); /* the gauges that need a walk */
 
 /* ---- Commands ---- */
 
 /* What a client asks for. Borrowed. */
 struct silence_spec {
-    struct str id; /* empty: a new one */
+    struct str id;               /* empty: a new one */
     const struct matchers *sets; /* their regexes need not be compiled: re may be NULL */
     size_t sets_count;
     struct wire_time starts_at, ends_at; /* WIRE_TIME_ZERO: not given */
@@ -103,12 +106,14 @@ struct silence_changes {
     struct silence_store *planned; /* counted in its limit; NULL once applied */
 };
 void silence_changes_deinit(struct silence_changes *c); /* unapplied ones are forgotten */
-void silence_record_append(struct buf *out, const struct silence *s); /* with its length before it: journal and mesh */
+void silence_record_append(
+    struct buf *out, const struct silence *s); /* with its length before it: journal and mesh */
 
 /* Create, update in place or replace. On success id_out is the resulting id. rng makes the new id.
  * Errors: ERR_NOT_FOUND "silence not found", ERR_INVALID "invalid silence: ...", ERR_LIMIT. */
-MUST_CHECK bool silence_store_set(struct silence_store *st, struct wire_time now, const struct silence_spec *spec,
-                                  struct rng *rng, char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
+MUST_CHECK bool silence_store_set(struct silence_store *st, struct wire_time now,
+                                  const struct silence_spec *spec, struct rng *rng,
+                                  char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
                                   struct err *err);
 /* ERR_NOT_FOUND. Already expired: true and no change. */
 MUST_CHECK bool silence_store_expire(struct silence_store *st, struct wire_time now, struct str id,
@@ -119,26 +124,29 @@ void silence_store_apply(struct silence_store *st, struct silence_changes *chang
 /* A peer's clock is at `until` already: what starts by then is in force there, and from now on here. */
 void silence_store_begin(struct silence_store *st, struct wire_time now, struct wire_time until);
 /* Drops what is past retention, looking at no more than count_max silences from *cursor on; true while there is more. */
-bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor, size_t count_max);
+bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor,
+                      size_t count_max);
 
 /* Replication. The row's key is "sil". */
 struct replica silence_store_replica(struct silence_store *st);
 /* The snapshot file: the same records, with those that are never sent. From *cursor on (0 at first) until all are written
  * or `out` has grown by bytes_max; true while there is more. */
-bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max, struct buf *out);
+bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
+                            struct buf *out);
 /* What it has now may be damaged: each silence gives way to the first other copy of the same time that is loaded or merged. */
 void silence_store_doubt(struct silence_store *st);
 /* A snapshot or journal read at start: takes every record, expired ones too. ERR_CORRUPT: nothing was taken. Silences
  * that do not compile are kept, match nothing, and are reported to `bad` (may be NULL) for the log. */
 MUST_CHECK bool silence_store_load(struct silence_store *st, struct str bytes,
-                                   void (*bad)(void *arg, struct str id, const struct err *why), void *arg,
-                                   struct err *err);
+                                   void (*bad)(void *arg, struct str id, const struct err *why),
+                                   void *arg, struct err *err);
 
 /* ---- Queries ---- */
 
-const struct silence *silence_store_get(const struct silence_store *st, struct str id); /* borrowed; NULL: none that
+const struct silence *silence_store_get(const struct silence_store *st,
+                                        struct str id);     /* borrowed; NULL: none that
                                                                                            can be shown */
-size_t silence_store_count(const struct silence_store *st);   /* expired ones included */
+size_t silence_store_count(const struct silence_store *st); /* expired ones included */
 uint64_t silence_store_version(const struct silence_store *st);
 /* The next instant after `now` at which a silence changes its state by itself; year 9999 if there is none. */
 struct wire_time silence_store_next_edge(struct silence_store *st, struct wire_time now);
@@ -168,7 +176,9 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 /* The active silences that mute this alert, ordered by id: ids borrowed until the next change. Returns their number
  * (ids_max caps what is written); where more than SILENCER_IDS_MAX match, some of them. ids may be NULL with ids_max 0. */
 #define SILENCER_IDS_MAX 256
-size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s, struct str *ids, size_t ids_max);
-const struct silence *silencer_get(const struct silencer *sl, struct str id); /* as silence_store_get() */
+size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
+                      struct str *ids, size_t ids_max);
+const struct silence *silencer_get(const struct silencer *sl,
+                                   struct str id); /* as silence_store_get() */
 
 #endif

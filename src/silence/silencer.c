@@ -14,9 +14,9 @@
 #include "silence/ack.h"
 #include "silence/store_int.h"
 
-static const size_t CANDIDATES_MAX = 4096;  /* looked at in one go; more are a walk over all slots */
-static const size_t FRESH_TESTED_MAX = 8;   /* more are looked up in the index */
-static const size_t SLOTS_PER_CANDIDATE = 4;/* what a candidate costs, in slots walked over */
+static const size_t CANDIDATES_MAX = 4096; /* looked at in one go; more are a walk over all slots */
+static const size_t FRESH_TESTED_MAX = 8;  /* more are looked up in the index */
+static const size_t SLOTS_PER_CANDIDATE = 4; /* what a candidate costs, in slots walked over */
 
 struct memo {
     uint16_t n, capacity;
@@ -28,8 +28,8 @@ static const struct memo none; /* a list without entries */
 struct silencer {
     struct silence_store *silences;
     struct alert_store *alerts;
-    uint32_t cursor; /* of the walk for the first queued entry; 0: it has not begun */
-    struct arena labels; /* of the alert that is looked at */
+    uint32_t cursor;        /* of the walk for the first queued entry; 0: it has not begun */
+    struct arena labels;    /* of the alert that is looked at */
     struct ack_index *acks; /* NULL until it is first needed */
     uint64_t acks_version;  /* the version of the silence store that acks was built from */
 };
@@ -130,7 +130,8 @@ static void offer(struct silencer *sl, struct alert_slot *s, struct entry *e)
 }
 
 /* How many slots the label index names for a set by its best exact matcher; SIZE_MAX if it has none. */
-static size_t candidates_count(const struct silencer *sl, const struct matchers *set, const struct matcher **best)
+static size_t candidates_count(const struct silencer *sl, const struct matchers *set,
+                               const struct matcher **best)
 {
     size_t least = SIZE_MAX;
     for (size_t i = 0; i < set->n; i++) {
@@ -206,7 +207,8 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
     struct entry *e;
     size_t work = 0;
     while ((e = silence_store_fresh(sl->silences)) != NULL && work < slots_max) {
-        bool done = e->dead || (sl->cursor == 0 && match_by_index(sl, e, &work)) || match_by_walk(sl, e, slots_max, &work);
+        bool done = e->dead || (sl->cursor == 0 && match_by_index(sl, e, &work)) ||
+                    match_by_walk(sl, e, slots_max, &work);
         if (!done)
             break;
         sl->cursor = 0;
@@ -274,14 +276,16 @@ static void add_if_active(void *arg, struct entry *e)
         memo_add(a->slot, e);
 }
 
-size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s, struct str *ids, size_t ids_max)
+size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
+                      struct str *ids, size_t ids_max)
 {
     size_t active = active_in(memo_complete(sl, now, s), now, ids, ids_max);
     if (active || !memo_of(s)->partial)
         return active;
     memo_free(memo_of(s));
     s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
-    silence_store_visit(sl->silences, now, labels_of(sl, s), add_if_active, &(struct asked){ s, now });
+    silence_store_visit(sl->silences, now, labels_of(sl, s), add_if_active,
+                        &(struct asked){ s, now });
     active = active_in(memo_of(s), now, ids, ids_max);
     if (active)
         memo_of(s)->partial = true;

@@ -20,28 +20,49 @@
 static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet */
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 
-#define SIL(kind, field, name, help, ...) METRIC(kind, struct silence_stats, field, "alertmanager_silences" name, help, __VA_ARGS__)
+#define SIL(kind, field, name, help, ...)                                                          \
+    METRIC(kind, struct silence_stats, field, "alertmanager_silences" name, help, __VA_ARGS__)
 const struct metric_desc silence_metrics[] = {
-    SIL(GAUGE, active, "", "Stored silences, by whether they are pending, active or expired.", "state=active"),
-    SIL(GAUGE, pending, "", "Stored silences, by whether they are pending, active or expired.", "state=pending"),
-    SIL(GAUGE, expired, "", "Stored silences, by whether they are pending, active or expired.", "state=expired"),
-    SIL(SUMMARY, gc_duration, "_gc_duration_seconds", "Time spent removing silences that have passed their retention.", ""),
-    SIL(SUMMARY, snapshot_duration, "_snapshot_duration_seconds", "Time spent encoding and writing the silences file.", ""),
-    SIL(GAUGE, snapshot_size, "_snapshot_size_bytes", "Length of the silences file when it was last written.", ""),
+    SIL(GAUGE, active, "", "Stored silences, by whether they are pending, active or expired.",
+        "state=active"),
+    SIL(GAUGE, pending, "", "Stored silences, by whether they are pending, active or expired.",
+        "state=pending"),
+    SIL(GAUGE, expired, "", "Stored silences, by whether they are pending, active or expired.",
+        "state=expired"),
+    SIL(SUMMARY, gc_duration, "_gc_duration_seconds",
+        "Time spent removing silences that have passed their retention.", ""),
+    SIL(SUMMARY, snapshot_duration, "_snapshot_duration_seconds",
+        "Time spent encoding and writing the silences file.", ""),
+    SIL(GAUGE, snapshot_size, "_snapshot_size_bytes",
+        "Length of the silences file when it was last written.", ""),
     SIL(GAUGE, state_size, "_state_size", "Silences held in memory, including expired ones.", ""),
-    SIL(GAUGE, matcher_index_size, "_matcher_index_size", "Silences whose matchers are compiled and ready for matching.", ""),
-    SIL(GAUGE, version_index_size, "_version_index_size", "Silences in the index that orders them by their last change.", ""),
-    SIL(COUNTER, gc_errors, "_gc_errors_total", "Always 0, because removing old silences cannot fail in tocsin.", ""),
-    SIL(COUNTER, maintenance, "_maintenance_total", "Maintenance runs, each of which prunes the silences and writes them to disk.", ""),
-    SIL(COUNTER, maintenance_errors, "_maintenance_errors_total", "Maintenance runs that could not write the silences to disk.", ""),
+    SIL(GAUGE, matcher_index_size, "_matcher_index_size",
+        "Silences whose matchers are compiled and ready for matching.", ""),
+    SIL(GAUGE, version_index_size, "_version_index_size",
+        "Silences in the index that orders them by their last change.", ""),
+    SIL(COUNTER, gc_errors, "_gc_errors_total",
+        "Always 0, because removing old silences cannot fail in tocsin.", ""),
+    SIL(COUNTER, maintenance, "_maintenance_total",
+        "Maintenance runs, each of which prunes the silences and writes them to disk.", ""),
+    SIL(COUNTER, maintenance_errors, "_maintenance_errors_total",
+        "Maintenance runs that could not write the silences to disk.", ""),
     SIL(COUNTER, queries, "_queries_total", "Searches of the silence store.", ""),
-    SIL(COUNTER, query_errors, "_query_errors_total", "Searches of the silence store that ended in an error.", ""),
-    SIL(COUNTER, scanned, "_query_silences_scanned_total", "Silences that searches had to examine.", ""),
-    SIL(COUNTER, skipped, "_query_silences_skipped_total", "Silences that searches did not have to examine because an index ruled them out.", ""),
-    SIL(COUNTER, propagated, "_gossip_messages_propagated_total", "Silence updates from peers that were new here and were broadcast again.", ""),
-    SIL(COUNTER, compile_errors_index, "_matcher_compile_errors_total", "Silences with a matcher that could not be compiled, by where they were encountered.", "stage=index"),
-    SIL(COUNTER, compile_errors_load, "_matcher_compile_errors_total", "Silences with a matcher that could not be compiled, by where they were encountered.", "stage=load_snapshot"),
-    SIL(HISTOGRAM, query_duration, "_query_duration_seconds", "Time that a search of the silence store took.", ""),
+    SIL(COUNTER, query_errors, "_query_errors_total",
+        "Searches of the silence store that ended in an error.", ""),
+    SIL(COUNTER, scanned, "_query_silences_scanned_total", "Silences that searches had to examine.",
+        ""),
+    SIL(COUNTER, skipped, "_query_silences_skipped_total",
+        "Silences that searches did not have to examine because an index ruled them out.", ""),
+    SIL(COUNTER, propagated, "_gossip_messages_propagated_total",
+        "Silence updates from peers that were new here and were broadcast again.", ""),
+    SIL(COUNTER, compile_errors_index, "_matcher_compile_errors_total",
+        "Silences with a matcher that could not be compiled, by where they were encountered.",
+        "stage=index"),
+    SIL(COUNTER, compile_errors_load, "_matcher_compile_errors_total",
+        "Silences with a matcher that could not be compiled, by where they were encountered.",
+        "stage=load_snapshot"),
+    SIL(HISTOGRAM, query_duration, "_query_duration_seconds",
+        "Time that a search of the silence store took.", ""),
 };
 const size_t silence_metrics_count = ARRAY_LEN(silence_metrics);
 
@@ -111,13 +132,16 @@ void silence_store_fresh_done(struct silence_store *st)
 }
 
 /* The value under its id from now on; takes the reference. */
-static struct entry *put(struct silence_store *st, const struct silence *value, struct wire_time expires_at)
+static struct entry *put(struct silence_store *st, const struct silence *value,
+                         struct wire_time expires_at)
 {
     struct entry *e = map_get(&st->by_id, value->id);
     bool mutes_more = true; /* an alert that was asked while it was expired does not remember it */
     st->version++;
-    if (e && (e->value->uncompiled != value->uncompiled || /* a matcher of an unknown type looks like `=` */
-              !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
+    if (e &&
+        (e->value->uncompiled !=
+             value->uncompiled || /* a matcher of an unknown type looks like `=` */
+         !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
         entry_kill(st, e);
         e = NULL;
     }
@@ -152,7 +176,8 @@ static bool is_news(const struct entry *e, const struct silence *s)
     int order = wire_time_cmp(e->value->updated_at, s->updated_at);
     if (order != 0)
         return order < 0;
-    return e->doubted ? !str_eq(e->value->record, s->record) : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
+    return e->doubted ? !str_eq(e->value->record, s->record)
+                      : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
 }
 
 /* ---- Life cycle ---- */
@@ -226,7 +251,8 @@ void silence_changes_deinit(struct silence_changes *c)
 
 void silence_record_append(struct buf *out, const struct silence *s)
 {
-    ASSERT(s->record.n <= SILENCE_RECORD_BYTES_MAX); /* can_be_ended(): a longer one would spoil the whole file */
+    ASSERT(s->record.n <=
+           SILENCE_RECORD_BYTES_MAX); /* can_be_ended(): a longer one would spoil the whole file */
     uvarint_write(out, s->record.n);
     buf_str(out, s->record);
 }
@@ -236,10 +262,11 @@ static struct go_quoted quoted(struct str s)
     return go_quoted(str_sub(s, 0, 256));
 }
 
-static bool validate_matcher(const struct silence_store *st, const struct matcher *m, bool *empty, size_t *effort,
-                             struct err *err)
+static bool validate_matcher(const struct silence_store *st, const struct matcher *m, bool *empty,
+                             size_t *effort, struct err *err)
 {
-    bool name_ok = st->options.mode == MATCHER_CLASSIC ? label_name_is_classic(m->name) : label_name_is_utf8(m->name);
+    bool name_ok = st->options.mode == MATCHER_CLASSIC ? label_name_is_classic(m->name)
+                                                       : label_name_is_utf8(m->name);
     if (!name_ok)
         return err_set(err, ERR_INVALID, "invalid label name %s", quoted(m->name).text);
     struct regex *re = NULL;
@@ -256,8 +283,8 @@ static bool validate_matcher(const struct silence_store *st, const struct matche
     return affordable;
 }
 
-static bool validate_set(const struct silence_store *st, const struct matchers *set, size_t number, size_t *effort,
-                         struct err *err)
+static bool validate_set(const struct silence_store *st, const struct matchers *set, size_t number,
+                         size_t *effort, struct err *err)
 {
     if (set->n == 0)
         return err_set(err, ERR_INVALID, "matcher set %zu is empty", number);
@@ -269,13 +296,14 @@ static bool validate_set(const struct silence_store *st, const struct matchers *
         all_empty = all_empty && empty;
     }
     if (all_empty)
-        return err_set(err, ERR_INVALID, "matcher set %zu: at least one matcher must not match the empty string",
+        return err_set(err, ERR_INVALID,
+                       "matcher set %zu: at least one matcher must not match the empty string",
                        number);
     return true;
 }
 
-static bool validate(const struct silence_store *st, const struct silence_spec *spec, struct wire_time starts_at,
-                     struct err *err)
+static bool validate(const struct silence_store *st, const struct silence_spec *spec,
+                     struct wire_time starts_at, struct err *err)
 {
     size_t matchers = 0, effort = 0;
     for (size_t i = 0; i < spec->sets_count; i++)
@@ -290,11 +318,12 @@ static bool validate(const struct silence_store *st, const struct silence_spec *
             return false;
     if (wire_time_is_zero(spec->ends_at))
         return err_set(err, ERR_INVALID, "invalid zero end timestamp");
-    return wire_time_cmp(spec->ends_at, starts_at) >= 0 || err_set(err, ERR_INVALID, "end time must not be before start time");
+    return wire_time_cmp(spec->ends_at, starts_at) >= 0 ||
+           err_set(err, ERR_INVALID, "end time must not be before start time");
 }
 
-static bool can_update(const struct silence *prev, const struct silence_spec *spec, struct wire_time starts_at,
-                       struct wire_time now)
+static bool can_update(const struct silence *prev, const struct silence_spec *spec,
+                       struct wire_time starts_at, struct wire_time now)
 {
     if (!silence_sets_eq(prev->sets, prev->sets_count, spec->sets, spec->sets_count))
         return false;
@@ -306,21 +335,28 @@ static bool can_update(const struct silence *prev, const struct silence_spec *sp
 
 static struct wire_time newer_than(struct wire_time now, const struct silence *prev)
 {
-    struct wire_time t = wire_time_cmp(prev->updated_at, now) < 0 ? now : wire_time_add_ns(prev->updated_at, 1);
+    struct wire_time t =
+        wire_time_cmp(prev->updated_at, now) < 0 ? now : wire_time_add_ns(prev->updated_at, 1);
     ASSERT(wire_time_cmp(t, prev->updated_at) > 0); /* S4 */
     return t;
 }
 
 static struct silence_parts parts_of(const struct silence *s)
 {
-    return (struct silence_parts){ .id = s->id, .sets = s->sets, .sets_count = s->sets_count, .created_by = s->created_by,
-                                   .comment = s->comment, .annotations = s->annotations, .base = s->record };
+    return (struct silence_parts){ .id = s->id,
+                                   .sets = s->sets,
+                                   .sets_count = s->sets_count,
+                                   .created_by = s->created_by,
+                                   .comment = s->comment,
+                                   .annotations = s->annotations,
+                                   .base = s->record };
 }
 
 /* Whether the id can stand in the path of a request. */
 static bool can_be_named(struct str id)
 {
-    return id.n > 0 && id.n <= 2 * SILENCE_ID_TEXT && !str_eq(id, STR(".")) && !str_eq(id, STR(".."));
+    return id.n > 0 && id.n <= 2 * SILENCE_ID_TEXT && !str_eq(id, STR(".")) &&
+           !str_eq(id, STR(".."));
 }
 
 /* A record grows when it is written anew: its first set is there twice, and other times may be longer. One that would then be out of
@@ -340,7 +376,8 @@ static bool can_be_ended(const struct silence *s, struct err *err)
 }
 
 /* The value that these parts make, with its expiry. NULL and ERR_LIMIT, ERR_INVALID if it is too large. */
-static struct silence *build(struct silence_store *st, struct silence_parts *p, bool limited, struct err *err)
+static struct silence *build(struct silence_store *st, struct silence_parts *p, bool limited,
+                             struct err *err)
 {
     p->expires_at = wire_time_add_ms(p->ends_at, st->options.retention_ms);
     struct buf record = { 0 };
@@ -350,8 +387,8 @@ static struct silence *build(struct silence_store *st, struct silence_parts *p, 
     struct err why = { 0 };
     size_t size = silence_record_limited_bytes(buf_view(&record));
     if (limited && st->options.size_bytes_max > 0 && size > (uint64_t)st->options.size_bytes_max)
-        err_set(err, ERR_LIMIT, "silence exceeded maximum size: %zu bytes (limit: %lld bytes)", size,
-                (long long)st->options.size_bytes_max);
+        err_set(err, ERR_LIMIT, "silence exceeded maximum size: %zu bytes (limit: %lld bytes)",
+                size, (long long)st->options.size_bytes_max);
     else if (silence_record_check(buf_view(&record), err))
         s = silence_from_record(buf_view(&record), &st->scratch, &expires_at, &why);
     buf_deinit(&record);
@@ -359,10 +396,12 @@ static struct silence *build(struct silence_store *st, struct silence_parts *p, 
 }
 
 /* Takes the reference. */
-static void plan(struct silence_store *st, struct silence_changes *c, int kind, const struct silence *s)
+static void plan(struct silence_store *st, struct silence_changes *c, int kind,
+                 const struct silence *s)
 {
     ASSERT(c->n < ARRAY_LEN(c->v));
-    ASSERT(c->n == 0 || (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED)); /* a replacement */
+    ASSERT(c->n == 0 ||
+           (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED)); /* a replacement */
     c->planned = st;
     c->v[c->n].kind = kind;
     c->v[c->n].expires_at = wire_time_add_ms(s->ends_at, st->options.retention_ms);
@@ -370,7 +409,8 @@ static void plan(struct silence_store *st, struct silence_changes *c, int kind, 
     st->planned_count += kind == SILENCE_CREATED;
 }
 
-static struct silence *build_expired(struct silence_store *st, const struct silence *prev, struct wire_time now)
+static struct silence *build_expired(struct silence_store *st, const struct silence *prev,
+                                     struct wire_time now)
 {
     ASSERT(!prev->uncompiled); /* its parts would not say what its record does */
     struct silence_parts p = parts_of(prev);
@@ -392,8 +432,10 @@ static void uuid_v4(struct rng *rng, char out[SILENCE_ID_TEXT])
     memcpy(out, text, SILENCE_ID_TEXT);
 }
 
-bool silence_store_set(struct silence_store *st, struct wire_time now, const struct silence_spec *spec, struct rng *rng,
-                       char id_out[SILENCE_ID_TEXT], struct silence_changes *changes, struct err *err)
+bool silence_store_set(struct silence_store *st, struct wire_time now,
+                       const struct silence_spec *spec, struct rng *rng,
+                       char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
+                       struct err *err)
 {
     *changes = (struct silence_changes){ 0 };
     struct silence_parts p = {
@@ -420,8 +462,8 @@ bool silence_store_set(struct silence_store *st, struct wire_time now, const str
     } else {
         size_t count = st->by_id.count + st->planned_count;
         if (st->options.silences_max > 0 && count + 1 > (uint64_t)st->options.silences_max)
-            return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)", count,
-                           (long long)st->options.silences_max);
+            return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
+                           count, (long long)st->options.silences_max);
         uuid_v4(rng, id_out);
         p.id = str_of(id_out, SILENCE_ID_TEXT);
         if (wire_time_cmp(p.starts_at, now) < 0)
@@ -474,7 +516,8 @@ void silence_store_begin(struct silence_store *st, struct wire_time now, struct 
     }
 }
 
-bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor, size_t count_max)
+bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor,
+                      size_t count_max)
 {
     for (size_t seen = 0; *cursor < st->places_count && seen < count_max; seen++) {
         struct entry *e = st->places[(*cursor)++];
@@ -511,25 +554,27 @@ static size_t weight_of(const struct silence *s)
     return 1 + effort / 128;
 }
 
-static struct entry *merge_record(struct silence_store *st, struct str record, bool loading, struct wire_time now,
-                                  size_t *weight, struct err *why)
+static struct entry *merge_record(struct silence_store *st, struct str record, bool loading,
+                                  struct wire_time now, size_t *weight, struct err *why)
 {
     struct err err;
     struct wire_time expires_at;
     if (!silence_record_check(record, &err))
         return NULL;
     struct silence *s = silence_from_record(record, &st->scratch, &expires_at, why);
-    bool refused = !loading && (wire_time_cmp(expires_at, now) < 0 || s->updated_at.s >= PB_TIME_UPDATED_MAX);
+    bool refused =
+        !loading && (wire_time_cmp(expires_at, now) < 0 || s->updated_at.s >= PB_TIME_UPDATED_MAX);
     *weight += weight_of(s);
-    if (refused || !can_be_named(s->id) || !is_news(map_get(&st->by_id, s->id), s) || !can_be_ended(s, &err)) {
+    if (refused || !can_be_named(s->id) || !is_news(map_get(&st->by_id, s->id), s) ||
+        !can_be_ended(s, &err)) {
         silence_release(s);
         return NULL;
     }
     return put(st, s, expires_at);
 }
 
-static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max, replica_changed *changed,
-                    void *arg)
+static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
+                    replica_changed *changed, void *arg)
 {
     struct silence_store *st = state;
     struct str rest = bytes, record;
@@ -557,8 +602,8 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
     return bytes.n - rest.n;
 }
 
-static bool encode_all(const struct silence_store *st, uint64_t *cursor, size_t bytes_max, bool unsendable,
-                       struct buf *out)
+static bool encode_all(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
+                       bool unsendable, struct buf *out)
 {
     size_t begin = out->n;
     while (*cursor < st->places_count && out->n - begin < bytes_max) {
@@ -574,14 +619,17 @@ static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct
     return encode_all(state, cursor, bytes_max, false, out);
 }
 
-bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max, struct buf *out)
+bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
+                            struct buf *out)
 {
     return encode_all(st, cursor, bytes_max, true, out);
 }
 
 struct replica silence_store_replica(struct silence_store *st)
 {
-    return (struct replica){ .key = STR("sil"), .state = st, .check = check, .merge = merge, .encode = encode };
+    return (struct replica){
+        .key = STR("sil"), .state = st, .check = check, .merge = merge, .encode = encode
+    };
 }
 
 void silence_store_doubt(struct silence_store *st)
@@ -592,7 +640,8 @@ void silence_store_doubt(struct silence_store *st)
 }
 
 bool silence_store_load(struct silence_store *st, struct str bytes,
-                        void (*bad)(void *arg, struct str id, const struct err *why), void *arg, struct err *err)
+                        void (*bad)(void *arg, struct str id, const struct err *why), void *arg,
+                        struct err *err)
 {
     if (!check(bytes, err))
         return false;
@@ -674,7 +723,7 @@ static void match_visit(void *arg, struct entry *e)
 }
 
 void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
-                 void (*visit)(void *arg, struct entry *e), void *arg)
+                         void (*visit)(void *arg, struct entry *e), void *arg)
 {
     struct match_walk w = { .st = st, .now = now, .visit = visit, .arg = arg };
     struct stopwatch watch = stopwatch_start();

@@ -18,13 +18,13 @@ struct entry {
     const struct silence *value;
     struct wire_time expires_at;
     uint32_t refs;
-    bool dead;       /* no longer in the store */
-    bool doubted;    /* silence_store_doubt() */
+    bool dead;                /* no longer in the store */
+    bool doubted;             /* silence_store_doubt() */
     struct index_spot *spots; /* of all its refs in the index */
     size_t spots_count;       /* 0: it is not indexed */
-    bool queued;     /* waits to be matched against the alerts */
-    size_t at;       /* in places */
-    uint64_t seen;   /* by the query with this number */
+    bool queued;              /* waits to be matched against the alerts */
+    size_t at;                /* in places */
+    uint64_t seen;            /* by the query with this number */
 };
 
 /* From exact matchers to sets. */
@@ -47,14 +47,16 @@ void silence_index_add(struct index *x, struct entry *e);
 void silence_index_remove(struct index *x, struct entry *e);
 /* Calls visit for entries of which a set matches; an entry may come more than once. Returns how many sets were looked
  * at. */
-size_t silence_index_match(const struct index *x, struct labels ls, void (*visit)(void *arg, struct entry *e), void *arg);
+size_t silence_index_match(const struct index *x, struct labels ls,
+                           void (*visit)(void *arg, struct entry *e), void *arg);
 /* The exact value of a matcher, or the literals that its expression stands for, none of them empty; 0 if it has none. */
 size_t silence_matcher_values(const struct matcher *m, const struct str **values);
 
 struct silence_store {
     struct silence_options options;
     struct map by_id; /* struct entry */
-    struct entry **places; /* an entry keeps its place from first to last: encode() in slices misses none */
+    struct entry *
+        *places; /* an entry keeps its place from first to last: encode() in slices misses none */
     size_t places_count, places_capacity;
     size_t *free;
     size_t free_count, free_capacity;
@@ -65,7 +67,7 @@ struct silence_store {
     struct entry **fresh; /* referenced; to be matched against the alerts, oldest first */
     size_t fresh_first, fresh_count, fresh_capacity;
     struct silence_view *view;
-    struct wire_time edge;      /* silence_store_next_edge() as of edge_version */
+    struct wire_time edge; /* silence_store_next_edge() as of edge_version */
     uint64_t edge_version;
     struct buf scratch;
     struct silence_stats stats;
@@ -73,7 +75,7 @@ struct silence_store {
 void silence_entry_release(struct entry *e);
 /* All entries that match these labels, whatever their state; the index drops what has expired on the way. */
 void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
-                 void (*visit)(void *arg, struct entry *e), void *arg);
+                         void (*visit)(void *arg, struct entry *e), void *arg);
 /* The oldest entry that waits for the alerts, or NULL. */
 struct entry *silence_store_fresh(const struct silence_store *st);
 void silence_store_fresh_done(struct silence_store *st);

@@ -75,7 +75,8 @@ static int compare_keys(const void *a, const void *b)
 
 void silence_list_sort(const struct silence **v, size_t n, struct wire_time now)
 {
-    _Static_assert(SILENCE_ACTIVE < SILENCE_PENDING && SILENCE_PENDING < SILENCE_EXPIRED, "states in order of listing");
+    _Static_assert(SILENCE_ACTIVE < SILENCE_PENDING && SILENCE_PENDING < SILENCE_EXPIRED,
+                   "states in order of listing");
     struct sort_key *keys = mem_alloc_array(n, sizeof *keys);
     for (size_t i = 0; i < n; i++)
         keys[i] = (struct sort_key){ silence_state_at(v[i], now), v[i] };

@@ -75,8 +75,10 @@ struct str append_status_text(enum append_status s)
         [APPEND_BAD_HISTOGRAM] = STR_INIT("invalid histogram"),
         [APPEND_EXEMPLAR_DUPLICATE] = STR_INIT("duplicate exemplar"),
         [APPEND_EXEMPLAR_OUT_OF_ORDER] = STR_INIT("out of order exemplar"),
-        [APPEND_EXEMPLAR_TOO_LONG] = STR_INIT("label length for exemplar exceeds maximum of 128 UTF-8 characters"),
-        [APPEND_REFUSED] = STR_INIT("storage takes no samples: the disk is full and the bound on memory is reached"),
+        [APPEND_EXEMPLAR_TOO_LONG] =
+            STR_INIT("label length for exemplar exceeds maximum of 128 UTF-8 characters"),
+        [APPEND_REFUSED] = STR_INIT(
+            "storage takes no samples: the disk is full and the bound on memory is reached"),
         [APPEND_SERIES_CAPPED] = STR_INIT("no new series close to --memory.limit"),
     };
     ASSERT((size_t)s < ARRAY_LEN(texts));

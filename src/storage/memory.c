@@ -30,7 +30,7 @@ struct memory_storage {
     struct storage base;
     struct arena arena;
     struct map by_key;
-    struct buf key; /* scratch */
+    struct buf key;                /* scratch */
     struct memory_series **series; /* by number */
     size_t n, capacity;
     struct memory_series **sorted; /* NULL: not made since a series was added */
@@ -49,7 +49,8 @@ struct memory_appender {
     size_t n, capacity;
 };
 
-enum counter_reset_hint stored_histogram_hint(struct arena *scratch, const struct float_histogram *h,
+enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
+                                              const struct float_histogram *h,
                                               const struct float_histogram *prev)
 {
     if (h->hint == RESET_GAUGE)
@@ -78,7 +79,8 @@ static struct memory_series *series_find(struct memory_storage *st, struct label
     return map_get(&st->by_key, buf_view(&st->key));
 }
 
-static struct memory_series *series_get(struct memory_storage *st, struct labels ls, series_ref *ref)
+static struct memory_series *series_get(struct memory_storage *st, struct labels ls,
+                                        series_ref *ref)
 {
     struct memory_series *s = series_find(st, ls);
     if (!s) {
@@ -125,7 +127,8 @@ static enum append_status refuse(struct appender *a, enum append_status s)
     return s;
 }
 
-static struct memory_series *target(struct appender *a, series_ref *ref, const struct labels *ls, enum append_status *s)
+static struct memory_series *target(struct appender *a, series_ref *ref, const struct labels *ls,
+                                    enum append_status *s)
 {
     struct memory_storage *st = appender_of(a)->st;
     *s = APPEND_OK;
@@ -137,16 +140,19 @@ static struct memory_series *target(struct appender *a, series_ref *ref, const s
     return NULL;
 }
 
-static enum append_status admit(struct appender *a, struct memory_series *s, int64_t t, bool histogram, double v)
+static enum append_status admit(struct appender *a, struct memory_series *s, int64_t t,
+                                bool histogram, double v)
 {
     if (s->has_last && t < s->last_t)
         return refuse(a, APPEND_OUT_OF_ORDER);
-    if (s->has_last && t == s->last_t && (histogram || s->last_is_histogram || f64_bits(v) != f64_bits(s->last_v)))
+    if (s->has_last && t == s->last_t &&
+        (histogram || s->last_is_histogram || f64_bits(v) != f64_bits(s->last_v)))
         return refuse(a, APPEND_DUPLICATE);
     return APPEND_OK;
 }
 
-static void keep(struct memory_appender *a, struct memory_series *s, int64_t t, double v, struct float_histogram *h)
+static void keep(struct memory_appender *a, struct memory_series *s, int64_t t, double v,
+                 struct float_histogram *h)
 {
     if (s->has_last && s->last_t == t)
         return; /* the same sample again */
@@ -159,7 +165,8 @@ static void keep(struct memory_appender *a, struct memory_series *s, int64_t t, 
     s->last_h = h && h->hint != RESET_GAUGE && !float_histogram_is_stale(h) ? h : NULL;
 }
 
-static enum append_status memory_sample(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status memory_sample(struct appender *a, series_ref *ref,
+                                        const struct labels *ls, int64_t t, double v)
 {
     enum append_status status;
     struct memory_series *s = target(a, ref, ls, &status);
@@ -168,8 +175,10 @@ static enum append_status memory_sample(struct appender *a, series_ref *ref, con
     return status;
 }
 
-static enum append_status memory_histogram(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t,
-                                           const struct int_histogram *h, const struct float_histogram *fh)
+static enum append_status memory_histogram(struct appender *a, series_ref *ref,
+                                           const struct labels *ls, int64_t t,
+                                           const struct int_histogram *h,
+                                           const struct float_histogram *fh)
 {
     enum append_status status;
     struct memory_series *s = target(a, ref, ls, &status);
@@ -186,7 +195,8 @@ static enum append_status memory_histogram(struct appender *a, series_ref *ref, 
     return APPEND_OK;
 }
 
-static enum append_status memory_exemplar(struct appender *a, series_ref ref, const struct exemplar *e)
+static enum append_status memory_exemplar(struct appender *a, series_ref ref,
+                                          const struct exemplar *e)
 {
     struct memory_storage *st = appender_of(a)->st;
     if (ref == 0 || ref > st->n)
@@ -199,7 +209,8 @@ static enum append_status memory_exemplar(struct appender *a, series_ref ref, co
     return APPEND_OK;
 }
 
-static enum append_status memory_metadata(struct appender *a, series_ref ref, const struct series_metadata *m)
+static enum append_status memory_metadata(struct appender *a, series_ref ref,
+                                          const struct series_metadata *m)
 {
     struct memory_storage *st = appender_of(a)->st;
     if (ref == 0 || ref > st->n)
@@ -266,7 +277,8 @@ static const struct appender_ops memory_appender_ops = {
     .rollback = memory_rollback,
 };
 
-static bool memory_appender(struct storage *st, const struct append_options *o, struct appender **out, struct err *err)
+static bool memory_appender(struct storage *st, const struct append_options *o,
+                            struct appender **out, struct err *err)
 {
     (void)o;
     (void)err;
@@ -293,7 +305,8 @@ struct memory_querier {
     struct memory_storage *st;
 };
 
-static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                      struct err *err)
 {
     (void)err;
     const struct view_series *v = container_of(base, struct view_series, base);
@@ -308,7 +321,8 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     return true;
 }
 
-static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                        void *arg, struct err *err)
 {
     (void)base, (void)mint, (void)maxt, (void)visit, (void)arg;
     return err_set(err, ERR_UNAVAILABLE, "the store in memory has no chunks");
@@ -333,8 +347,9 @@ static bool has_sample(const struct memory_series *s, int64_t mint, int64_t maxt
     return (i < c->n && c->t[i] <= maxt) || (k < c->hn && c->ht[k] <= maxt);
 }
 
-static bool memory_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
-                          struct series_set **out, struct err *err)
+static bool memory_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **out,
+                          struct err *err)
 {
     (void)err;
     struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
@@ -347,14 +362,16 @@ static bool memory_select(struct querier *q, const struct matchers *ms, const st
         if (hints && hints->limit && set->n == hints->limit)
             break;
         if (matchers_match(ms, s->labels) && has_sample(s, q->mint, q->maxt))
-            set->v[set->n++] = (struct view_series){ .base = { .ops = &view_ops, .labels = s->labels }, .s = s };
+            set->v[set->n++] =
+                (struct view_series){ .base = { .ops = &view_ops, .labels = s->labels }, .s = s };
     }
     *out = &set->base;
     return true;
 }
 
 /* The values of *name; name NULL: the names. */
-static struct strs list_labels(struct querier *q, const struct str *name, const struct matchers *ms, size_t limit)
+static struct strs list_labels(struct querier *q, const struct str *name, const struct matchers *ms,
+                               size_t limit)
 {
     const struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     struct strs all = { 0 };
@@ -371,16 +388,16 @@ static struct strs list_labels(struct querier *q, const struct str *name, const 
     return (struct strs){ all.v, str_sort_unique(all.v, all.n, limit) };
 }
 
-static bool memory_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
-                                struct strs *out, struct err *err)
+static bool memory_label_values(struct querier *q, struct str name, const struct matchers *ms,
+                                size_t limit, struct strs *out, struct err *err)
 {
     (void)err;
     *out = list_labels(q, &name, ms, limit);
     return true;
 }
 
-static bool memory_label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
-                               struct err *err)
+static bool memory_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+                               struct strs *out, struct err *err)
 {
     (void)err;
     *out = list_labels(q, NULL, ms, limit);
@@ -414,9 +431,11 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
     return true;
 }
 
-static bool memory_querier_metadata(struct querier *q, struct labels series, struct series_metadata *out)
+static bool memory_querier_metadata(struct querier *q, struct labels series,
+                                    struct series_metadata *out)
 {
-    const struct memory_series *s = series_find(container_of(q, struct memory_querier, base)->st, series);
+    const struct memory_series *s =
+        series_find(container_of(q, struct memory_querier, base)->st, series);
     if (!s || !s->has_metadata)
         return false;
     *out = s->metadata;
@@ -437,12 +456,13 @@ static const struct querier_ops memory_querier_ops = {
     .close = memory_close,
 };
 
-static bool memory_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out,
-                           struct err *err)
+static bool memory_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                           struct querier **out, struct err *err)
 {
     (void)err;
     struct memory_querier *q = ARENA_NEW(a, struct memory_querier);
-    q->base = (struct querier){ .ops = &memory_querier_ops, .arena = a, .mint = mint, .maxt = maxt };
+    q->base =
+        (struct querier){ .ops = &memory_querier_ops, .arena = a, .mint = mint, .maxt = maxt };
     q->st = container_of(st, struct memory_storage, base);
     *out = &q->base;
     return true;

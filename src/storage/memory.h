@@ -13,7 +13,8 @@ void memory_storage_free(struct storage *st);
 
 /* What the TSDB would say of a histogram's counters when it is read back: gauge if it is one; "no reset" where it goes on from
  * `prev`, the histogram before it (NULL: there is none, it is stale or a gauge); else unknown. */
-enum counter_reset_hint stored_histogram_hint(struct arena *scratch, const struct float_histogram *h,
+enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
+                                              const struct float_histogram *h,
                                               const struct float_histogram *prev);
 
 #endif

@@ -57,7 +57,8 @@ static void move_sample(struct columns *c, struct cursor *k, bool histogram)
 }
 
 /* last: the run of the sample before, or NULL. */
-static void interleave(struct columns *c, struct cursor *a, struct cursor *b, const struct cursor *last)
+static void interleave(struct columns *c, struct cursor *a, struct cursor *b,
+                       const struct cursor *last)
 {
     for (;;) {
         int64_t ta = INT64_MAX, tb = INT64_MAX;
@@ -109,7 +110,8 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
             forget_hint(c->h[hn1]);
         return;
     }
-    size_t from = times_find_from(c->t, n0, n1, first), h_from = times_find_from(c->ht, hn0, hn1, first);
+    size_t from = times_find_from(c->t, n0, n1, first),
+           h_from = times_find_from(c->ht, hn0, hn1, first);
     bool stay = from > n0 || h_from > hn0;
     n0 = from;
     hn0 = h_from;
@@ -149,7 +151,8 @@ static bool is_near(const int64_t *times, size_t low, size_t high, int64_t t, in
 }
 
 /* Takes those out of the second run that are too near to one of the first. */
-static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1, int64_t apart_ms)
+static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1,
+                       int64_t apart_ms)
 {
     size_t n = n1, hn = hn1;
     for (size_t i = n1; i < c->n; i++) {
@@ -159,7 +162,8 @@ static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size
         c->v[n++] = c->v[i];
     }
     for (size_t i = hn1; i < c->hn; i++) {
-        if (is_near(c->t, n0, n1, c->ht[i], apart_ms) || is_near(c->ht, hn0, hn1, c->ht[i], apart_ms))
+        if (is_near(c->t, n0, n1, c->ht[i], apart_ms) ||
+            is_near(c->ht, hn0, hn1, c->ht[i], apart_ms))
             continue;
         struct float_histogram *dropped = c->h[hn];
         c->ht[hn] = c->ht[i];
@@ -170,7 +174,8 @@ static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size
     c->hn = hn;
 }
 
-static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
 {
     struct merged_series *m = container_of(s, struct merged_series, base);
     size_t n0 = out->n, hn0 = out->hn;
@@ -208,7 +213,8 @@ static bool gather_chunk(void *arg, const struct encoded_chunk *c, struct err *e
     return true;
 }
 
-static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
 {
     struct merged_series *m = container_of(s, struct merged_series, base);
     struct chunk_list list = { 0 };
@@ -233,7 +239,9 @@ static struct series *merge_parts(struct arena *a, const struct part *v, size_t 
     struct merged_series *m = ARENA_NEW(a, struct merged_series);
     struct part *copy = arena_alloc_array(a, n, sizeof *copy);
     memcpy(copy, v, n * sizeof *copy);
-    *m = (struct merged_series){ .base = { .ops = &merged_series_ops, .labels = v[0].series->labels }, .v = copy, .n = n };
+    *m = (struct merged_series){
+        .base = { .ops = &merged_series_ops, .labels = v[0].series->labels }, .v = copy, .n = n
+    };
     return &m->base;
 }
 
@@ -252,7 +260,7 @@ struct source_head {
     struct series *series; /* next one, NULL at the end */
     size_t order;          /* place in the caller's list */
     int64_t apart_ms;
-    struct str *warning;   /* where an optional source's failure goes; NULL: it fails the set */
+    struct str *warning; /* where an optional source's failure goes; NULL: it fails the set */
 };
 
 struct merged_set {
@@ -362,9 +370,11 @@ static struct merged_set *merged_set_new(struct arena *a, size_t n)
     return m;
 }
 
-static void merged_set_add(struct merged_set *m, struct series_set *set, int64_t apart_ms, struct str *warning)
+static void merged_set_add(struct merged_set *m, struct series_set *set, int64_t apart_ms,
+                           struct str *warning)
 {
-    m->heads[m->n] = (struct source_head){ .set = set, .order = m->n, .apart_ms = apart_ms, .warning = warning };
+    m->heads[m->n] =
+        (struct source_head){ .set = set, .order = m->n, .apart_ms = apart_ms, .warning = warning };
     m->sources = ++m->n;
 }
 
@@ -398,15 +408,17 @@ static struct merged_querier *merged_of(struct querier *q)
 }
 
 /* An error of source s: a warning if it is optional and was not cut short by us. True if the answer goes on without it. */
-static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own, struct err *err)
+static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own,
+                     struct err *err)
 {
     if (s->optional && s->warning.n == 0)
         s->warning = arena_str(m->base.arena, err_text(own));
     return (s->optional && own->code != ERR_CANCELLED) || err_copy(err, own);
 }
 
-static bool merged_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
-                          struct series_set **set, struct err *err)
+static bool merged_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **set,
+                          struct err *err)
 {
     struct merged_querier *m = merged_of(q);
     struct select_hints own_hints = hints ? *hints : (struct select_hints){ 0 };
@@ -444,8 +456,8 @@ static struct strs strs_union(struct arena *a, struct strs x, struct strs y, siz
 }
 
 /* The values of *name; name NULL: the names. */
-static bool merged_labels(struct querier *q, const struct str *name, const struct matchers *ms, size_t limit, struct strs *out,
-                          struct err *err)
+static bool merged_labels(struct querier *q, const struct str *name, const struct matchers *ms,
+                          size_t limit, struct strs *out, struct err *err)
 {
     struct merged_querier *m = merged_of(q);
     *out = (struct strs){ 0 };
@@ -453,7 +465,8 @@ static bool merged_labels(struct querier *q, const struct str *name, const struc
         struct querier *source = m->v[i].querier;
         struct strs part = { 0 };
         struct err own = { 0 };
-        if (name ? querier_label_values(source, *name, ms, limit, &part, &own) : querier_label_names(source, ms, limit, &part, &own))
+        if (name ? querier_label_values(source, *name, ms, limit, &part, &own)
+                 : querier_label_names(source, ms, limit, &part, &own))
             *out = strs_union(q->arena, *out, part, limit);
         else if (!tolerate(m, &m->v[i], &own, err))
             return false;
@@ -461,14 +474,14 @@ static bool merged_labels(struct querier *q, const struct str *name, const struc
     return true;
 }
 
-static bool merged_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
-                                struct strs *out, struct err *err)
+static bool merged_label_values(struct querier *q, struct str name, const struct matchers *ms,
+                                size_t limit, struct strs *out, struct err *err)
 {
     return merged_labels(q, &name, ms, limit, out, err);
 }
 
-static bool merged_label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
-                               struct err *err)
+static bool merged_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+                               struct strs *out, struct err *err)
 {
     return merged_labels(q, NULL, ms, limit, out, err);
 }
@@ -506,8 +519,12 @@ static bool merged_exemplars(struct querier *q, const struct matchers *sets, siz
         struct exemplar_series *both = arena_alloc_array(q->arena, *n + part_n, sizeof *both);
         size_t k = 0, i = 0, j = 0;
         while (i < *n || j < part_n) {
-            int c = i == *n ? 1 : j == part_n ? -1 : labels_cmp_prometheus((*out)[i].labels, part[j].labels);
-            both[k++] = c < 0 ? (*out)[i] : c > 0 ? part[j] : exemplars_join(q->arena, &(*out)[i], &part[j]);
+            int c = i == *n       ? 1
+                    : j == part_n ? -1
+                                  : labels_cmp_prometheus((*out)[i].labels, part[j].labels);
+            both[k++] = c < 0   ? (*out)[i]
+                        : c > 0 ? part[j]
+                                : exemplars_join(q->arena, &(*out)[i], &part[j]);
             i += c <= 0;
             j += c >= 0;
         }
@@ -543,8 +560,9 @@ static void add_warning(struct strs *to, struct str text)
 /* Its own, then those of the sources, each once. */
 static struct strs merged_warnings(const struct querier *q)
 {
-    const struct merged_querier *m = (const struct merged_querier *)(const void *)((const char *)q -
-                                                                                    offsetof(struct merged_querier, base));
+    const struct merged_querier *m =
+        (const struct merged_querier *)(const void *)((const char *)q -
+                                                      offsetof(struct merged_querier, base));
     struct strs out = { 0 };
     size_t count = m->n;
     for (size_t i = 0; i < m->n; i++)
@@ -570,7 +588,8 @@ static const struct querier_ops merged_querier_ops = {
     .close = merged_close,
 };
 
-struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n, int64_t mint, int64_t maxt)
+struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n,
+                              int64_t mint, int64_t maxt)
 {
     if (n == 1 && !sources[0].optional)
         return sources[0].querier;
@@ -581,6 +600,8 @@ struct querier *merge_querier(struct arena *a, const struct merge_source *source
         .n = n,
     };
     for (size_t i = 0; i < n; i++)
-        m->v[i] = (struct merged_source){ .querier = sources[i].querier, .optional = sources[i].optional, .apart_ms = sources[i].apart_ms };
+        m->v[i] = (struct merged_source){ .querier = sources[i].querier,
+                                          .optional = sources[i].optional,
+                                          .apart_ms = sources[i].apart_ms };
     return &m->base;
 }

@@ -17,7 +17,8 @@ struct merge_source {
 };
 
 /* Takes the queriers, also when it fails. With one source that is not optional the source itself is returned. */
-struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n, int64_t mint, int64_t maxt);
+struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n,
+                              int64_t mint, int64_t maxt);
 
 /* Sets in label order as one. The sets are read lazily; `v` is kept. */
 struct series_set *merge_series_sets(struct arena *a, struct series_set **v, size_t n);

@@ -56,10 +56,12 @@ struct tail_batch {
     size_t exemplars_count;
     const struct tail_metadata *metadata;
     size_t metadata_count;
-    uint32_t segment;      /* where it was read */
-    struct tail_place at, next; /* the record, and what follows it; of series of a checkpoint both are where the log goes on */
-    bool skipped;          /* samples before this were removed or damaged before they were read */
-    bool series_collected; /* the log was cut: series that were not told again since `collected_before` are gone */
+    uint32_t segment; /* where it was read */
+    struct tail_place at,
+        next; /* the record, and what follows it; of series of a checkpoint both are where the log goes on */
+    bool skipped; /* samples before this were removed or damaged before they were read */
+    bool
+        series_collected; /* the log was cut: series that were not told again since `collected_before` are gone */
     uint32_t collected_before;
 };
 
@@ -74,7 +76,8 @@ struct tail_ops {
 /* The next record, *got false when there is none now (ask again after the next commit): then out->next is the place where the log
  * ends. A batch may be empty: then a lot was read that has nothing to tell. After an error the tail is closed; a new one may
  * succeed at the same place. */
-static inline MUST_CHECK bool tail_next(struct tail *t, struct tail_batch *out, bool *got, struct err *err)
+static inline MUST_CHECK bool tail_next(struct tail *t, struct tail_batch *out, bool *got,
+                                        struct err *err)
 {
     return t->ops->next(t, out, got, err);
 }

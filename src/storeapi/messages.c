@@ -17,7 +17,10 @@ static bool damaged(struct err *err)
 
 /* ---- requests ---- */
 
-enum { WITHOUT_MAX = 512, SHARD_BYTES_MAX = 8192 }; /* each label of each series is looked for in them */
+enum {
+    WITHOUT_MAX = 512,
+    SHARD_BYTES_MAX = 8192
+}; /* each label of each series is looked for in them */
 
 const struct str store_question_methods[STORE_QUESTIONS] = {
     [STORE_ASKS_SERIES] = STR_INIT("/thanos.Store/Series"),
@@ -60,14 +63,18 @@ static void read_series_field(struct pb_field *f, struct store_request *q)
         q->batch = f->value < 100000 ? (size_t)f->value : 100000;
 }
 
-bool store_request_read(struct arena *a, enum store_question kind, struct str message, struct store_request *out, struct err *err)
+bool store_request_read(struct arena *a, enum store_question kind, struct str message,
+                        struct store_request *out, struct err *err)
 {
     const struct numbers *n = &numbers[kind];
     struct pb_reader pb;
     struct pb_field f;
     size_t effort = 0;
-    *out = (struct store_request){ .kind = kind, .matchers.v = arena_alloc_array(a, pb_count(message, n->matchers), sizeof *out->matchers.v),
-                                   .without.v = arena_alloc_array(a, pb_count(message, n->without), sizeof *out->without.v) };
+    *out = (struct store_request){
+        .kind = kind,
+        .matchers.v = arena_alloc_array(a, pb_count(message, n->matchers), sizeof *out->matchers.v),
+        .without.v = arena_alloc_array(a, pb_count(message, n->without), sizeof *out->without.v)
+    };
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == n->matchers && f.type == PB_LEN) {
@@ -209,7 +216,8 @@ static size_t head_bytes(uint64_t v)
 
 static size_t part_bytes(const struct aggr_part *p)
 {
-    return (p->encoding != CHUNK_XOR ? head_bytes(p->encoding - 1u) : 0) + head_bytes(p->bytes.n) + p->bytes.n;
+    return (p->encoding != CHUNK_XOR ? head_bytes(p->encoding - 1u) : 0) + head_bytes(p->bytes.n) +
+           p->bytes.n;
 }
 
 /* Millions of times for one answer: lengths are reckoned first, and bytes written in place. */
@@ -265,13 +273,15 @@ static bool read_labels(struct arena *a, struct str message, struct labels *out)
     return !pb.failed;
 }
 
-static bool show_series(struct arena *a, struct str message, const struct store_frame_calls *calls, struct err *err)
+static bool show_series(struct arena *a, struct str message, const struct store_frame_calls *calls,
+                        struct err *err)
 {
     struct store_series s = { .message = message };
     return read_labels(a, message, &s.labels) ? calls->series(calls->arg, &s, err) : damaged(err);
 }
 
-bool store_frame_read(struct arena *a, struct str message, const struct store_frame_calls *calls, struct err *err)
+bool store_frame_read(struct arena *a, struct str message, const struct store_frame_calls *calls,
+                      struct err *err)
 {
     struct pb_reader pb, batch;
     struct pb_field f;
@@ -384,7 +394,8 @@ void store_texts_write(struct buf *out, const struct strs *texts, const struct s
         pb_write_str(out, 2, warnings->v[i]);
 }
 
-bool store_texts_read(struct arena *a, struct str message, struct strs *texts, struct strs *warnings, struct err *err)
+bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
+                      struct strs *warnings, struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
@@ -467,7 +478,8 @@ bool store_info_read(struct arena *a, struct str message, struct store_info *out
     struct pb_reader pb;
     struct pb_field f;
     bool ok = true;
-    *out = (struct store_info){ .spans = arena_alloc_array(a, pb_count(message, 1), sizeof *out->spans) };
+    *out = (struct store_info){ .spans = arena_alloc_array(a, pb_count(message, 1),
+                                                           sizeof *out->spans) };
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_LEN)

@@ -31,13 +31,15 @@ struct store_request {
     int64_t resolution_ms; /* the coarsest that will do */
     unsigned aggregates;   /* 1 << part each */
     bool skip_chunks;
-    size_t batch;          /* series in a frame; 0: one */
-    struct str shard_of;   /* ShardInfo, as it came; empty: all series */
+    size_t batch;              /* series in a frame; 0: one */
+    struct str shard_of;       /* ShardInfo, as it came; empty: all series */
     struct select_hints hints; /* to be sent: step, range, function, grouping */
-    bool borrows_labels;   /* not on the wire: the asker is done with a series' list of labels when it pulls the next */
+    bool
+        borrows_labels; /* not on the wire: the asker is done with a series' list of labels when it pulls the next */
 };
 /* ERR_INVALID: damage, or a bad regular expression. Either way store_request_deinit(). */
-MUST_CHECK bool store_request_read(struct arena *a, enum store_question kind, struct str message, struct store_request *out, struct err *err);
+MUST_CHECK bool store_request_read(struct arena *a, enum store_question kind, struct str message,
+                                   struct store_request *out, struct err *err);
 void store_request_deinit(struct store_request *q);
 void store_request_write(struct buf *out, enum store_question kind, const struct store_request *q);
 
@@ -55,7 +57,8 @@ size_t store_series_begin(struct buf *out, struct labels labels);
 void store_chunk_write(struct buf *out, const struct store_chunk *c);
 void store_series_end(struct buf *out, size_t mark);
 void store_warning_write(struct buf *out, struct str text); /* a SeriesResponse */
-void store_texts_write(struct buf *out, const struct strs *texts, const struct strs *warnings); /* LabelNames-, LabelValuesResponse */
+void store_texts_write(struct buf *out, const struct strs *texts,
+                       const struct strs *warnings); /* LabelNames-, LabelValuesResponse */
 
 struct store_series { /* as it came; chunks are read when they are wanted */
     struct labels labels;
@@ -67,7 +70,8 @@ struct store_frame_calls {
     void (*warning)(void *arg, struct str text);
     void *arg;
 };
-MUST_CHECK bool store_frame_read(struct arena *a, struct str message, const struct store_frame_calls *calls, struct err *err);
+MUST_CHECK bool store_frame_read(struct arena *a, struct str message,
+                                 const struct store_frame_calls *calls, struct err *err);
 /* The next chunk of a series message off *rest, which begins as its message; false at the end, and with *failed if it is damaged. */
 bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed);
 /* The order of a series' chunks: by mint, then maxt; of equal times those with the greater bytes come first, as upstream has it: which one a reader
@@ -79,7 +83,8 @@ struct store_chunks { /* zeroed is empty; mem_free(v) */
 };
 void store_chunks_add(struct store_chunks *all, const struct store_chunk *c);
 void store_chunks_order(struct store_chunks *all); /* and copies go */
-MUST_CHECK bool store_texts_read(struct arena *a, struct str message, struct strs *texts, struct strs *warnings, struct err *err);
+MUST_CHECK bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
+                                 struct strs *warnings, struct err *err);
 
 /* ---- who a store is ---- */
 
@@ -94,9 +99,11 @@ struct store_info {
     int64_t mint, maxt;
     bool has_store, has_rules, has_metadata, has_targets, has_exemplars, has_query, has_status;
     bool strips_replicas; /* supports_without_replica_labels */
-    bool is_starting;     /* of one's own: it is not known yet what there is, and Info is answered by an error */
+    bool
+        is_starting; /* of one's own: it is not known yet what there is, and Info is answered by an error */
 };
 void store_info_write(struct buf *out, const struct store_info *i);
-MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out, struct err *err);
+MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out,
+                                struct err *err);
 
 #endif

@@ -16,23 +16,36 @@ static const struct symbol {
     enum kind kind;
     const char *name, *members;
 } symbols[] = {
-    { THANOS, SERVICE, "Store", "Series SeriesRequest *SeriesResponse,LabelNames LabelNamesRequest LabelNamesResponse,"
-                                "LabelValues LabelValuesRequest LabelValuesResponse" },
-    { THANOS, MESSAGE, "SeriesRequest", "min_time int64 1,max_time int64 2,matchers *LabelMatcher 3,max_resolution_window int64 4,aggregates *Aggr 5,"
-                                        "partial_response_disabled bool 6,partial_response_strategy PartialResponseStrategy 7,skip_chunks bool 8,"
-                                        "shard_info ShardInfo 13,without_replica_labels *string 14,limit int64 15,response_batch_size int64 16" },
+    { THANOS, SERVICE, "Store",
+      "Series SeriesRequest *SeriesResponse,LabelNames LabelNamesRequest LabelNamesResponse,"
+      "LabelValues LabelValuesRequest LabelValuesResponse" },
+    { THANOS, MESSAGE, "SeriesRequest",
+      "min_time int64 1,max_time int64 2,matchers *LabelMatcher 3,max_resolution_window int64 "
+      "4,aggregates *Aggr 5,"
+      "partial_response_disabled bool 6,partial_response_strategy PartialResponseStrategy "
+      "7,skip_chunks bool 8,"
+      "shard_info ShardInfo 13,without_replica_labels *string 14,limit int64 "
+      "15,response_batch_size int64 16" },
     { THANOS, MESSAGE, "SeriesResponse", "series Series 1,warning string 2,batch SeriesBatch 4" },
-    { THANOS, MESSAGE, "LabelNamesRequest", "partial_response_disabled bool 1,partial_response_strategy PartialResponseStrategy 2,start int64 3,"
-                                            "end int64 4,matchers *LabelMatcher 6,without_replica_labels *string 7,limit int64 8" },
+    { THANOS, MESSAGE, "LabelNamesRequest",
+      "partial_response_disabled bool 1,partial_response_strategy PartialResponseStrategy 2,start "
+      "int64 3,"
+      "end int64 4,matchers *LabelMatcher 6,without_replica_labels *string 7,limit int64 8" },
     { THANOS, MESSAGE, "LabelNamesResponse", "names *string 1,warnings *string 2" },
-    { THANOS, MESSAGE, "LabelValuesRequest", "label string 1,partial_response_disabled bool 2,partial_response_strategy PartialResponseStrategy 3,"
-                                             "start int64 4,end int64 5,matchers *LabelMatcher 7,without_replica_labels *string 8,limit int64 9" },
+    { THANOS, MESSAGE, "LabelValuesRequest",
+      "label string 1,partial_response_disabled bool 2,partial_response_strategy "
+      "PartialResponseStrategy 3,"
+      "start int64 4,end int64 5,matchers *LabelMatcher 7,without_replica_labels *string 8,limit "
+      "int64 9" },
     { THANOS, MESSAGE, "LabelValuesResponse", "values *string 1,warnings *string 2" },
     { THANOS, MESSAGE, "LabelMatcher", "type MatchType 1,name string 2,value string 3" },
-    { THANOS, MESSAGE, "ShardInfo", "shard_index int64 1,total_shards int64 2,by bool 3,labels *string 4" },
+    { THANOS, MESSAGE, "ShardInfo",
+      "shard_index int64 1,total_shards int64 2,by bool 3,labels *string 4" },
     { THANOS, MESSAGE, "SeriesBatch", "series *Series 1" },
     { THANOS, MESSAGE, "Series", "labels *Label 1,chunks *AggrChunk 2" },
-    { THANOS, MESSAGE, "AggrChunk", "min_time int64 1,max_time int64 2,raw Chunk 3,count Chunk 4,sum Chunk 5,min Chunk 6,max Chunk 7,counter Chunk 8" },
+    { THANOS, MESSAGE, "AggrChunk",
+      "min_time int64 1,max_time int64 2,raw Chunk 3,count Chunk 4,sum Chunk 5,min Chunk 6,max "
+      "Chunk 7,counter Chunk 8" },
     { THANOS, MESSAGE, "Chunk", "type Encoding 1,data bytes 2" },
     { THANOS, MESSAGE, "Label", "name string 1,value string 2" },
     { THANOS, MESSAGE, "ZLabelSet", "labels *Label 1" },
@@ -42,9 +55,13 @@ static const struct symbol {
     { THANOS, ENUM, "PartialResponseStrategy", "WARN,ABORT" },
     { INFO, SERVICE, "Info", "Info InfoRequest InfoResponse" },
     { INFO, MESSAGE, "InfoRequest", "" },
-    { INFO, MESSAGE, "InfoResponse", "label_sets *ZLabelSet 1,ComponentType string 2,store StoreInfo 3,rules Served 4,metric_metadata Served 5,"
-                                     "targets Served 6,exemplars Served 7,query Served 8,status Served 9" },
-    { INFO, MESSAGE, "StoreInfo", "min_time int64 1,max_time int64 2,supports_sharding bool 3,supports_without_replica_labels bool 5,tsdb_infos *TSDBInfo 6" },
+    { INFO, MESSAGE, "InfoResponse",
+      "label_sets *ZLabelSet 1,ComponentType string 2,store StoreInfo 3,rules Served "
+      "4,metric_metadata Served 5,"
+      "targets Served 6,exemplars Served 7,query Served 8,status Served 9" },
+    { INFO, MESSAGE, "StoreInfo",
+      "min_time int64 1,max_time int64 2,supports_sharding bool 3,supports_without_replica_labels "
+      "bool 5,tsdb_infos *TSDBInfo 6" },
     { INFO, MESSAGE, "TSDBInfo", "labels ZLabelSet 1,min_time int64 2,max_time int64 3" },
     { INFO, MESSAGE, "Served", "" },
     { HEALTH, SERVICE, "Health", "Check HealthCheckRequest HealthCheckResponse" },
@@ -56,7 +73,9 @@ static const struct symbol {
 /* ---- descriptors ---- */
 
 enum { TYPE_MESSAGE = 11, TYPE_ENUM = 14, LABEL_OPTIONAL = 1, LABEL_REPEATED = 3 };
-static const char *const scalars[] = { [3] = "int64", [8] = "bool", [9] = "string", [12] = "bytes" };
+static const char *const scalars[] = {
+    [3] = "int64", [8] = "bool", [9] = "string", [12] = "bytes"
+};
 
 static void write_name(struct buf *out, uint32_t field, const char *before, const struct symbol *s)
 {
@@ -127,7 +146,15 @@ static void write_file(struct buf *out, enum package p)
 
 /* ---- questions ---- */
 
-enum { ASKS_FILE = 3, ASKS_SYMBOL = 4, ASKS_SERVICES = 7, ANSWER_FILES = 4, ANSWER_SERVICES = 6, ANSWER_ERROR = 7, STATUS_NOT_FOUND = 5 };
+enum {
+    ASKS_FILE = 3,
+    ASKS_SYMBOL = 4,
+    ASKS_SERVICES = 7,
+    ANSWER_FILES = 4,
+    ANSWER_SERVICES = 6,
+    ANSWER_ERROR = 7,
+    STATUS_NOT_FOUND = 5
+};
 
 /* Takes `word` and the dot behind it, if that is how the name begins. */
 static bool take_word(struct str *name, const char *word)
@@ -145,7 +172,8 @@ static enum package package_asked(const struct pb_field *question)
     for (const struct symbol *s = symbols; s < symbols + ARRAY_LEN(symbols); s++) {
         struct str name = question->bytes;
         if ((question->number == ASKS_FILE && str_eq(name, str_c(files[s->package]))) ||
-            (question->number == ASKS_SYMBOL && take_word(&name, packages[s->package]) && take_word(&name, s->name)))
+            (question->number == ASKS_SYMBOL && take_word(&name, packages[s->package]) &&
+             take_word(&name, s->name)))
             return s->package;
     }
     return PACKAGES;

@@ -10,7 +10,15 @@
 #include "wire/pb.h"
 
 /* gRPC's codes, which io/grpc_server.h names. */
-enum { OK = 0, CANCELLED = 1, UNKNOWN = 2, INVALID_ARGUMENT = 3, RESOURCE_EXHAUSTED = 8, UNIMPLEMENTED = 12, UNAVAILABLE = 14 };
+enum {
+    OK = 0,
+    CANCELLED = 1,
+    UNKNOWN = 2,
+    INVALID_ARGUMENT = 3,
+    RESOURCE_EXHAUSTED = 8,
+    UNIMPLEMENTED = 12,
+    UNAVAILABLE = 14
+};
 
 /* Neighbouring rows lie side by side in each part, and the parts far apart: several rows are read at once, part after part. */
 #define TILE_ROWS  32
@@ -52,7 +60,8 @@ struct serving {
 };
 
 /* What is left to ask of a part once its external labels have answered for themselves. False: they do not match. */
-static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct labels external, struct matchers *own)
+static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct labels external,
+                             struct matchers *own)
 {
     *own = (struct matchers){ arena_alloc_array(a, ms->n, sizeof *own->v), 0 };
     for (size_t i = 0; i < ms->n; i++) {
@@ -67,12 +76,15 @@ static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct 
 /* ---- series ---- */
 
 /* External labels win over the series' own; those of replicas are gone. */
-static struct labels final_labels(struct arena *a, struct labels own, struct labels external, const struct strs *without)
+static struct labels final_labels(struct arena *a, struct labels own, struct labels external,
+                                  const struct strs *without)
 {
     struct label *v = arena_alloc_array(a, own.n + external.n, sizeof *v);
     size_t n = 0, i = 0, k = 0;
     while (i < own.n || k < external.n) {
-        int order = i == own.n ? 1 : k == external.n ? -1 : str_cmp(own.v[i].name, external.v[k].name);
+        int order = i == own.n        ? 1
+                    : k == external.n ? -1
+                                      : str_cmp(own.v[i].name, external.v[k].name);
         const struct label *l = order < 0 ? &own.v[i] : &external.v[k];
         i += order <= 0;
         k += order >= 0;
@@ -112,7 +124,8 @@ static struct row *row_of(struct serving *s, const struct row *before, struct la
 }
 
 /* Returns its row; `before` is that of the part's last series, or NULL. */
-static struct row *add_series(struct serving *s, struct row *before, struct labels labels, struct series *series)
+static struct row *add_series(struct serving *s, struct row *before, struct labels labels,
+                              struct series *series)
 {
     struct row *row = row_of(s, before, labels);
     if (before)
@@ -129,7 +142,8 @@ static struct row *add_series(struct serving *s, struct row *before, struct labe
 
 static size_t rows_answered(const struct serving *s)
 {
-    return s->q.limit && !s->source->is_leaf && s->q.limit < s->rows_count ? s->q.limit : s->rows_count;
+    return s->q.limit && !s->source->is_leaf && s->q.limit < s->rows_count ? s->q.limit
+                                                                           : s->rows_count;
 }
 
 static bool has_too_many_series(const struct serving *s)
@@ -143,11 +157,14 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
     struct series_set *set;
     struct series *series = NULL;
     struct row *row = NULL;
-    const struct select_hints hints = { .mint = p->querier->mint, .maxt = p->querier->maxt, .function = s->q.skip_chunks ? STR("series") : STR_EMPTY };
+    const struct select_hints hints = { .mint = p->querier->mint,
+                                        .maxt = p->querier->maxt,
+                                        .function = s->q.skip_chunks ? STR("series") : STR_EMPTY };
     if (!matchers_of_part(&s->arena, &s->q.matchers, p->external, &own))
         return true;
     if (own.n == 0)
-        return !s->source->is_leaf || err_set(err, ERR_INVALID, "no matchers specified (excluding external labels)");
+        return !s->source->is_leaf ||
+               err_set(err, ERR_INVALID, "no matchers specified (excluding external labels)");
     if (!querier_select(p->querier, &own, &hints, &set, err))
         return false;
     while (series_set_next(set, &series, err)) {
@@ -160,7 +177,8 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
         if (s->q.shard_of.n == 0 || store_request_wants(&s->q, ls))
             row = add_series(s, row, ls, series);
         if (has_too_many_series(s))
-            return err_set(err, ERR_LIMIT, "more than the limit of %llu series in one request", (unsigned long long)s->source->series_max);
+            return err_set(err, ERR_LIMIT, "more than the limit of %llu series in one request",
+                           (unsigned long long)s->source->series_max);
     }
     return false;
 }
@@ -173,13 +191,15 @@ static int by_labels(const void *x, const void *y)
 }
 
 /* What the request wants of it. */
-static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct store_chunk *out, struct err *err)
+static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct store_chunk *out,
+                       struct err *err)
 {
     const uint64_t samples_max = s->source->samples_max;
     struct aggr_chunk aggr;
     *out = (struct store_chunk){ .mint = e->mint, .maxt = e->maxt };
     if (samples_max && (s->samples += chunk_samples(e->encoding, e->bytes)) > samples_max)
-        return err_set(err, ERR_LIMIT, "more than the limit of %llu samples in one request", (unsigned long long)samples_max);
+        return err_set(err, ERR_LIMIT, "more than the limit of %llu samples in one request",
+                       (unsigned long long)samples_max);
     if (e->encoding != CHUNK_AGGR) {
         out->parts[STORE_RAW] = (struct aggr_part){ e->encoding, e->bytes };
         return true;
@@ -216,7 +236,8 @@ static bool read_tile(struct serving *s, struct row *const *rows, size_t n, stru
         for (size_t i = 0; i < n; i++) {
             if (k + 1 < rows[i]->n)
                 __builtin_prefetch(rows[i]->series[k + 1]);
-            if (k < rows[i]->n && !series_chunks(rows[i]->series[k], s->q.mint, s->q.maxt, add_chunk, &s->tile[i], err))
+            if (k < rows[i]->n && !series_chunks(rows[i]->series[k], s->q.mint, s->q.maxt,
+                                                 add_chunk, &s->tile[i], err))
                 return false;
         }
     }
@@ -247,7 +268,8 @@ static bool flush(struct serving *s)
     return wanted;
 }
 
-static bool write_series(struct serving *s, const struct row *row, const struct row_chunks *chunks, struct err *err)
+static bool write_series(struct serving *s, const struct row *row, const struct row_chunks *chunks,
+                         struct err *err)
 {
     if (s->q.batch > 1 && s->batched == 0)
         s->batch_mark = pb_begin(&s->frame, 4);
@@ -258,7 +280,8 @@ static bool write_series(struct serving *s, const struct row *row, const struct 
         buf_str(&s->frame, buf_view(&chunks->bytes));
     store_series_end(&s->frame, mark);
     s->batched++;
-    return s->batched < s->q.batch || flush(s) || err_set(err, ERR_CANCELLED, "the client has gone");
+    return s->batched < s->q.batch || flush(s) ||
+           err_set(err, ERR_CANCELLED, "the client has gone");
 }
 
 static bool write_rows(struct serving *s, struct err *err)
@@ -329,7 +352,8 @@ static void add_text(struct texts *t, struct str s)
     t->v[t->n++] = s;
 }
 
-static bool names_of_part(struct serving *s, const struct store_part *p, const struct matchers *own, struct texts *out, struct err *err)
+static bool names_of_part(struct serving *s, const struct store_part *p, const struct matchers *own,
+                          struct texts *out, struct err *err)
 {
     struct strs names;
     if (!querier_label_names(p->querier, own, 0, &names, err))
@@ -343,7 +367,8 @@ static bool names_of_part(struct serving *s, const struct store_part *p, const s
     return true;
 }
 
-static bool values_of_part(struct serving *s, const struct store_part *p, const struct matchers *own, struct texts *out, struct err *err)
+static bool values_of_part(struct serving *s, const struct store_part *p,
+                           const struct matchers *own, struct texts *out, struct err *err)
 {
     struct strs found;
     bool external = labels_has(p->external, s->q.label);
@@ -395,18 +420,24 @@ static bool serve_texts(struct serving *s, bool names, struct err *err)
 
 static int status_of(const struct err *err)
 {
-    static const uint8_t codes[ERR_CANCELLED + 1] = { [ERR_INVALID] = INVALID_ARGUMENT, [ERR_LIMIT] = RESOURCE_EXHAUSTED,
-                                                      [ERR_CANCELLED] = CANCELLED, [ERR_UNAVAILABLE] = UNAVAILABLE };
+    static const uint8_t codes[ERR_CANCELLED + 1] = { [ERR_INVALID] = INVALID_ARGUMENT,
+                                                      [ERR_LIMIT] = RESOURCE_EXHAUSTED,
+                                                      [ERR_CANCELLED] = CANCELLED,
+                                                      [ERR_UNAVAILABLE] = UNAVAILABLE };
     return codes[err->code] ? codes[err->code] : UNKNOWN;
 }
 
-static bool serve_store(struct serving *s, enum store_question kind, struct str message, struct err *err)
+static bool serve_store(struct serving *s, enum store_question kind, struct str message,
+                        struct err *err)
 {
     arena_init(&s->scratch, ARENA_NO_LIMIT);
     bool ok = store_request_read(&s->arena, kind, message, &s->q, err);
     s->q.borrows_labels = true;
-    ok = ok && s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings, err) &&
-         (kind == STORE_ASKS_SERIES ? serve_series(s, err) : serve_texts(s, kind == STORE_ASKS_NAMES, err));
+    ok = ok &&
+         s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings,
+                         err) &&
+         (kind == STORE_ASKS_SERIES ? serve_series(s, err)
+                                    : serve_texts(s, kind == STORE_ASKS_NAMES, err));
     for (size_t i = 0; i < s->parts_count; i++)
         querier_close(s->parts[i].querier);
     store_request_deinit(&s->q);
@@ -437,24 +468,29 @@ static bool serve_topic(struct serving *s, enum store_topic t, struct str messag
     struct str data;
     struct labels external;
     struct buf *path = &s->frame; /* which is not needed otherwise */
-    return store_topic_path(t, message, path, err) && s->source->ask(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
+    return store_topic_path(t, message, path, err) &&
+           s->source->ask(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
            store_topic_send(t, data, external, s->send, s->arg, err);
 }
 
-void store_serve(const struct store_source *source, struct str method, struct str message, size_t memory_max, const _Atomic int *stop,
-                 store_send *send, void *arg, int *status, struct err *err)
+void store_serve(const struct store_source *source, struct str method, struct str message,
+                 size_t memory_max, const _Atomic int *stop, store_send *send, void *arg,
+                 int *status, struct err *err)
 {
-    const size_t question = str_index(store_question_methods, STORE_QUESTIONS, method), topic = str_index(store_topic_methods, STORE_TOPICS, method);
+    const size_t question = str_index(store_question_methods, STORE_QUESTIONS, method),
+                 topic = str_index(store_topic_methods, STORE_TOPICS, method);
     struct serving s = { .source = source, .send = send, .arg = arg, .memory_max = memory_max };
     arena_init(&s.arena, ARENA_NO_LIMIT);
     *status = OK;
     if (str_eq(method, STR(STORE_INFO))) {
         *status = serve_info(&s, err) ? OK : status_of(err);
     } else if (question < STORE_QUESTIONS) {
-        *status = serve_store(&s, (enum store_question)question, message, err) ? OK : status_of(err);
+        *status =
+            serve_store(&s, (enum store_question)question, message, err) ? OK : status_of(err);
     } else if (source->ask && topic < STORE_TOPICS) {
         *status = serve_topic(&s, (enum store_topic)topic, message, err) ? OK : status_of(err);
-    } else if (!source->query || !source->query(source->arg, method, message, stop, send, arg, status, err)) {
+    } else if (!source->query ||
+               !source->query(source->arg, method, message, stop, send, arg, status, err)) {
         *status = UNIMPLEMENTED;
         err_set(err, ERR_NOT_FOUND, "unknown method %.*s", STR_ARG(method));
     }

@@ -4,8 +4,8 @@
 #include "base/num.h"
 #include "http/json_members.h"
 #include "http/url.h"
-#include "json/reader.h"
 #include "wire/pb.h"
+#include "json/reader.h"
 
 const struct str store_topic_methods[STORE_TOPICS] = {
     [TOPIC_RULES] = STR_INIT("/thanos.Rules/Rules"),
@@ -23,7 +23,8 @@ struct question {
     int64_t limit, start, end;
 };
 
-static void param_choice(struct buf *b, const char *name, uint64_t choice, const char *one, const char *two)
+static void param_choice(struct buf *b, const char *name, uint64_t choice, const char *one,
+                         const char *two)
 {
     if (choice == 1 || choice == 2)
         buf_printf(b, "&%s=%s", name, choice == 1 ? one : two);
@@ -88,7 +89,8 @@ bool store_topic_path(enum store_topic t, struct str message, struct buf *out, s
 
 /* ---- answers ---- */
 
-bool store_topic_data(struct arena *a, struct str body, int status, struct str *data, struct err *err)
+bool store_topic_data(struct arena *a, struct str body, int status, struct str *data,
+                      struct err *err)
 {
     struct json_reader r;
     struct str key, said = STR_EMPTY;
@@ -105,12 +107,14 @@ bool store_topic_data(struct arena *a, struct str body, int status, struct str *
     }
     bool ok = jr_finish(&r, err);
     if (status / 100 != 2)
-        return err_set(err, status == 400 || status == 422 ? ERR_INVALID : ERR_UNAVAILABLE, "Prometheus answers %d: %.*s", status,
+        return err_set(err, status == 400 || status == 422 ? ERR_INVALID : ERR_UNAVAILABLE,
+                       "Prometheus answers %d: %.*s", status,
                        STR_ARG(ok ? said : STR("no reason is given")));
     return ok || err_wrap(err, "the answer of Prometheus");
 }
 
-#define FIELD(name_, number_, kind_, ...) { .name = (name_), .number = (number_), .kind = (kind_), __VA_ARGS__ }
+#define FIELD(name_, number_, kind_, ...)                                                          \
+    { .name = (name_), .number = (number_), .kind = (kind_), __VA_ARGS__ }
 #define MESSAGE(fields_) { fields_, ARRAY_LEN(fields_) }
 
 static const char *const states[] = { "unknown", "inactive", "pending", "firing", NULL };
@@ -118,51 +122,94 @@ static const char *const strategies[] = { "WARN", "ABORT", NULL };
 static const char *const healths[] = { "down", "up", "unknown", NULL };
 
 static const struct topic_field instance_fields[] = {
-    FIELD("labels", 1, LABELS), FIELD("annotations", 2, LABELS), FIELD("state", 3, WORD, .words = states), FIELD("activeAt", 4, TIME), FIELD("value", 5, TEXT),
+    FIELD("labels", 1, LABELS),
+    FIELD("annotations", 2, LABELS),
+    FIELD("state", 3, WORD, .words = states),
+    FIELD("activeAt", 4, TIME),
+    FIELD("value", 5, TEXT),
     FIELD("partialResponseStrategy", 6, WORD, .words = strategies),
 };
 const struct topic_message topic_instance = MESSAGE(instance_fields);
 static const struct topic_field alert_fields[] = {
-    FIELD("state", 1, WORD, .words = states), FIELD("name", 2, TEXT), FIELD("query", 3, TEXT), FIELD("duration", 4, NUMBER), FIELD("labels", 5, OWN_LABELS),
-    FIELD("annotations", 6, LABELS), FIELD("alerts", 7, OBJECT, .type = &topic_instance), FIELD("health", 8, TEXT), FIELD("lastError", 9, TEXT, .is_optional = true),
-    FIELD("evaluationTime", 10, NUMBER), FIELD("lastEvaluation", 11, TIME), FIELD("keepFiringFor", 12, NUMBER),
+    FIELD("state", 1, WORD, .words = states),
+    FIELD("name", 2, TEXT),
+    FIELD("query", 3, TEXT),
+    FIELD("duration", 4, NUMBER),
+    FIELD("labels", 5, OWN_LABELS),
+    FIELD("annotations", 6, LABELS),
+    FIELD("alerts", 7, OBJECT, .type = &topic_instance),
+    FIELD("health", 8, TEXT),
+    FIELD("lastError", 9, TEXT, .is_optional = true),
+    FIELD("evaluationTime", 10, NUMBER),
+    FIELD("lastEvaluation", 11, TIME),
+    FIELD("keepFiringFor", 12, NUMBER),
 };
 const struct topic_message topic_alert = MESSAGE(alert_fields);
 static const struct topic_field recording_fields[] = {
-    FIELD("name", 1, TEXT), FIELD("query", 2, TEXT), FIELD("labels", 3, OWN_LABELS), FIELD("health", 4, TEXT), FIELD("lastError", 5, TEXT, .is_optional = true),
-    FIELD("evaluationTime", 6, NUMBER), FIELD("lastEvaluation", 7, TIME),
+    FIELD("name", 1, TEXT),
+    FIELD("query", 2, TEXT),
+    FIELD("labels", 3, OWN_LABELS),
+    FIELD("health", 4, TEXT),
+    FIELD("lastError", 5, TEXT, .is_optional = true),
+    FIELD("evaluationTime", 6, NUMBER),
+    FIELD("lastEvaluation", 7, TIME),
 };
 const struct topic_message topic_recording = MESSAGE(recording_fields);
 static const struct topic_field group_fields[] = {
-    FIELD("name", 1, TEXT), FIELD("file", 2, TEXT), FIELD("rules", 3, RULES), FIELD("interval", 4, NUMBER), FIELD("evaluationTime", 5, NUMBER),
-    FIELD("lastEvaluation", 6, TIME), FIELD("partialResponseStrategy", 8, WORD, .words = strategies, .otherwise = 1),
+    FIELD("name", 1, TEXT),
+    FIELD("file", 2, TEXT),
+    FIELD("rules", 3, RULES),
+    FIELD("interval", 4, NUMBER),
+    FIELD("evaluationTime", 5, NUMBER),
+    FIELD("lastEvaluation", 6, TIME),
+    FIELD("partialResponseStrategy", 8, WORD, .words = strategies, .otherwise = 1),
     FIELD("limit", 9, WHOLE),
 };
 const struct topic_message topic_group = MESSAGE(group_fields);
 static const struct topic_field active_fields[] = {
-    FIELD("discoveredLabels", 1, OWN_LABELS), FIELD("labels", 2, OWN_LABELS), FIELD("scrapePool", 3, TEXT), FIELD("scrapeUrl", 4, TEXT), FIELD("globalUrl", 5, TEXT),
-    FIELD("lastError", 6, TEXT), FIELD("lastScrape", 7, TIME), FIELD("lastScrapeDuration", 8, NUMBER), FIELD("health", 9, WORD, .words = healths),
+    FIELD("discoveredLabels", 1, OWN_LABELS),
+    FIELD("labels", 2, OWN_LABELS),
+    FIELD("scrapePool", 3, TEXT),
+    FIELD("scrapeUrl", 4, TEXT),
+    FIELD("globalUrl", 5, TEXT),
+    FIELD("lastError", 6, TEXT),
+    FIELD("lastScrape", 7, TIME),
+    FIELD("lastScrapeDuration", 8, NUMBER),
+    FIELD("health", 9, WORD, .words = healths),
 };
 const struct topic_message topic_active = MESSAGE(active_fields);
 static const struct topic_field dropped_fields[] = { FIELD("discoveredLabels", 1, OWN_LABELS) };
 const struct topic_message topic_dropped = MESSAGE(dropped_fields);
-static const struct topic_field targets_fields[] = { FIELD("activeTargets", 1, OBJECT, .type = &topic_active), FIELD("droppedTargets", 2, OBJECT, .type = &topic_dropped) };
+static const struct topic_field targets_fields[] = {
+    FIELD("activeTargets", 1, OBJECT, .type = &topic_active),
+    FIELD("droppedTargets", 2, OBJECT, .type = &topic_dropped)
+};
 static const struct topic_message targets = MESSAGE(targets_fields);
-static const struct topic_field meta_fields[] = { FIELD("type", 1, TEXT), FIELD("help", 2, TEXT), FIELD("unit", 3, TEXT) };
+static const struct topic_field meta_fields[] = { FIELD("type", 1, TEXT), FIELD("help", 2, TEXT),
+                                                  FIELD("unit", 3, TEXT) };
 const struct topic_message topic_meta = MESSAGE(meta_fields);
-static const struct topic_field exemplar_fields[] = { FIELD("labels", 1, LABELS), FIELD("value", 2, NUMBER), FIELD("timestamp", 3, SECONDS) };
+static const struct topic_field exemplar_fields[] = { FIELD("labels", 1, LABELS),
+                                                      FIELD("value", 2, NUMBER),
+                                                      FIELD("timestamp", 3, SECONDS) };
 static const struct topic_message exemplar = MESSAGE(exemplar_fields);
-static const struct topic_field exemplars_fields[] = { FIELD("seriesLabels", 1, OWN_LABELS), FIELD("exemplars", 2, OBJECT, .type = &exemplar) };
+static const struct topic_field exemplars_fields[] = {
+    FIELD("seriesLabels", 1, OWN_LABELS), FIELD("exemplars", 2, OBJECT, .type = &exemplar)
+};
 static const struct topic_message exemplars = MESSAGE(exemplars_fields);
 static const struct topic_field head_fields[] = {
-    FIELD("numSeries", 1, WHOLE), FIELD("numLabelPairs", 2, WHOLE), FIELD("chunkCount", 3, WHOLE), FIELD("minTime", 4, WHOLE), FIELD("maxTime", 5, WHOLE),
+    FIELD("numSeries", 1, WHOLE), FIELD("numLabelPairs", 2, WHOLE), FIELD("chunkCount", 3, WHOLE),
+    FIELD("minTime", 4, WHOLE),   FIELD("maxTime", 5, WHOLE),
 };
 static const struct topic_message head = MESSAGE(head_fields);
-static const struct topic_field statistic_fields[] = { FIELD("name", 1, TEXT), FIELD("value", 2, WHOLE) };
+static const struct topic_field statistic_fields[] = { FIELD("name", 1, TEXT),
+                                                       FIELD("value", 2, WHOLE) };
 static const struct topic_message statistic = MESSAGE(statistic_fields);
 static const struct topic_field statistics_fields[] = {
-    FIELD("headStats", 1, OBJECT, .type = &head), FIELD("seriesCountByMetricName", 2, OBJECT, .type = &statistic), FIELD("labelValueCountByLabelName", 3, OBJECT, .type = &statistic),
-    FIELD("memoryInBytesByLabelName", 4, OBJECT, .type = &statistic), FIELD("seriesCountByLabelValuePair", 5, OBJECT, .type = &statistic),
+    FIELD("headStats", 1, OBJECT, .type = &head),
+    FIELD("seriesCountByMetricName", 2, OBJECT, .type = &statistic),
+    FIELD("labelValueCountByLabelName", 3, OBJECT, .type = &statistic),
+    FIELD("memoryInBytesByLabelName", 4, OBJECT, .type = &statistic),
+    FIELD("seriesCountByLabelValuePair", 5, OBJECT, .type = &statistic),
 };
 static const struct topic_message statistics = MESSAGE(statistics_fields);
 
@@ -381,7 +428,8 @@ static void send_statistics(struct sending *s)
     flush(s);
 }
 
-bool store_topic_send(enum store_topic t, struct str data, struct labels external, store_send *send, void *arg, struct err *err)
+bool store_topic_send(enum store_topic t, struct str data, struct labels external, store_send *send,
+                      void *arg, struct err *err)
 {
     struct sending s = { .external = external, .send = send, .arg = arg };
     arena_init(&s.arena, ARENA_NO_LIMIT);
@@ -406,7 +454,8 @@ bool store_topic_send(enum store_topic t, struct str data, struct labels externa
     case STORE_TOPICS:
         break;
     }
-    bool ok = s.gone && !s.r.failed ? err_set(err, ERR_CANCELLED, "the client has gone") : jr_finish(&s.r, err);
+    bool ok = s.gone && !s.r.failed ? err_set(err, ERR_CANCELLED, "the client has gone")
+                                    : jr_finish(&s.r, err);
     buf_deinit(&s.out);
     arena_deinit(&s.arena);
     return ok;

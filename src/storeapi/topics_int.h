@@ -8,13 +8,13 @@ enum topic_kind {
     TEXT,
     WHOLE,
     NUMBER,
-    SECONDS,     /* to ms */
-    TIME,        /* RFC 3339 to a Timestamp */
+    SECONDS, /* to ms */
+    TIME,    /* RFC 3339 to a Timestamp */
     LABELS,
-    OWN_LABELS,  /* with the external ones */
-    WORD,        /* its place among `words` */
-    OBJECT,      /* or an array of them */
-    RULES,       /* an array of rules of both types */
+    OWN_LABELS, /* with the external ones */
+    WORD,       /* its place among `words` */
+    OBJECT,     /* or an array of them */
+    RULES,      /* an array of rules of both types */
 };
 struct topic_message;
 struct topic_field {
@@ -30,6 +30,7 @@ struct topic_message {
     const struct topic_field *fields;
     size_t n;
 };
-extern const struct topic_message topic_group, topic_alert, topic_recording, topic_instance, topic_active, topic_dropped, topic_meta;
+extern const struct topic_message topic_group, topic_alert, topic_recording, topic_instance,
+    topic_active, topic_dropped, topic_meta;
 
 #endif

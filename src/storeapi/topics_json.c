@@ -21,7 +21,8 @@ static bool find(struct str message, uint32_t number, struct pb_field *out)
     return found;
 }
 
-void store_topic_labels(struct arena *a, struct str set, const struct str_list *without, struct labels *out)
+void store_topic_labels(struct arena *a, struct str set, const struct str_list *without,
+                        struct labels *out)
 {
     struct pb_reader r;
     struct pb_field f, name, value;
@@ -56,7 +57,9 @@ static void write_time(struct json_writer *w, struct str timestamp, bool given)
 {
     const struct wire_time t = store_topic_time(timestamp);
     struct buf text = { 0 };
-    rfc3339_write_nano(&text, given && t.ns >= 0 && t.s > -62135596800 && t.s < 253402300800 ? t : WIRE_TIME_ZERO, 0);
+    rfc3339_write_nano(
+        &text, given && t.ns >= 0 && t.s > -62135596800 && t.s < 253402300800 ? t : WIRE_TIME_ZERO,
+        0);
     jw_str(w, buf_view(&text));
     buf_deinit(&text);
 }
@@ -69,16 +72,19 @@ static void write_word(struct json_writer *w, const char *const *words, uint64_t
     jw_str(w, str_c(words[at < n ? at : 0]));
 }
 
-static void write_fields(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without);
+static void write_fields(struct json_writer *w, const struct topic_message *m, struct str message,
+                         const struct str_list *without);
 
-static void write_whole(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without)
+static void write_whole(struct json_writer *w, const struct topic_message *m, struct str message,
+                        const struct str_list *without)
 {
     jw_object(w);
     write_fields(w, m, message, without);
     jw_object_end(w);
 }
 
-static void write_each(struct json_writer *w, const struct topic_message *type, struct str message, uint32_t number)
+static void write_each(struct json_writer *w, const struct topic_message *type, struct str message,
+                       uint32_t number)
 {
     struct pb_reader r;
     struct pb_field one;
@@ -87,7 +93,8 @@ static void write_each(struct json_writer *w, const struct topic_message *type, 
             write_whole(w, type, one.bytes, NULL);
 }
 
-static void write_field(struct json_writer *w, const struct topic_field *f, struct str message, const struct str_list *without)
+static void write_field(struct json_writer *w, const struct topic_field *f, struct str message,
+                        const struct str_list *without)
 {
     struct pb_field v;
     bool given = find(message, f->number, &v);
@@ -125,7 +132,8 @@ static void write_field(struct json_writer *w, const struct topic_field *f, stru
     }
 }
 
-static void write_fields(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without)
+static void write_fields(struct json_writer *w, const struct topic_message *m, struct str message,
+                         const struct str_list *without)
 {
     for (size_t i = 0; i < m->n; i++)
         write_field(w, &m->fields[i], message, without);
@@ -150,7 +158,8 @@ void store_alerts_write_json(struct json_writer *w, struct str rule)
         write_each(w, &topic_instance, alert.bytes, 7);
 }
 
-void store_target_write_json(struct json_writer *w, struct str target, bool active, const struct str_list *without)
+void store_target_write_json(struct json_writer *w, struct str target, bool active,
+                             const struct str_list *without)
 {
     write_whole(w, active ? &topic_active : &topic_dropped, target, without);
 }
@@ -160,7 +169,8 @@ void store_meta_write_json(struct json_writer *w, struct str meta)
     write_whole(w, &topic_meta, meta, NULL);
 }
 
-void store_group_write_json(struct json_writer *w, struct str group, void (*rules)(void *arg, struct json_writer *w), void *arg)
+void store_group_write_json(struct json_writer *w, struct str group,
+                            void (*rules)(void *arg, struct json_writer *w), void *arg)
 {
     jw_object(w);
     write_fields(w, &topic_group, group, NULL);

@@ -34,7 +34,7 @@ struct variable {
 /* The state that a block restores when it ends. */
 struct scope {
     struct definition *definition; /* The template that is being compiled. */
-    size_t variables_start; /* Variables before this one belong to an enclosing template. */
+    size_t variables_start;        /* Variables before this one belong to an enclosing template. */
     size_t variables_end;
     uint32_t slots_count, dot_slot;
     size_t loop; /* 1 plus the index of the block that {{break}} leaves, or 0. */
@@ -60,7 +60,7 @@ struct compiler {
     struct err *err;
 
     struct str text;
-    size_t at; /* The offset of the next character. */
+    size_t at;           /* The offset of the next character. */
     size_t action_start; /* The offset of the {{ of the current action. */
 
     struct instruction *code;
@@ -296,9 +296,9 @@ static void emit_access(struct compiler *c, enum opcode op, struct str name, uin
 
 /* What a pipeline is used for, and what the compiler found in it. */
 struct pipeline {
-    const char *purpose; /* For error messages. */
+    const char *purpose;  /* For error messages. */
     size_t variables_max; /* How many variables it may set. */
-    bool is_statement; /* If it sets a variable, it leaves no value on the stack. */
+    bool is_statement;    /* If it sets a variable, it leaves no value on the stack. */
 
     struct span span;
     size_t variables_count;
@@ -310,8 +310,8 @@ struct pipeline {
 enum term_kind {
     TERM_LITERAL,
     TERM_DOT,
-    TERM_VALUE, /* A variable or a pipeline in parentheses. */
-    TERM_FIELD, /* The last instruction is OP_FIELD or OP_LOAD_FIELD. */
+    TERM_VALUE,    /* A variable or a pipeline in parentheses. */
+    TERM_FIELD,    /* The last instruction is OP_FIELD or OP_LOAD_FIELD. */
     TERM_FUNCTION, /* No code has been emitted yet, because arguments may follow. */
 };
 

@@ -3,7 +3,8 @@
 #include "template/vm_int.h"
 
 static const struct func *const tables[] = {
-    func_rows_go, func_rows_text, func_rows_data, func_rows_time, func_rows_number, func_rows_prometheus,
+    func_rows_go,   func_rows_text,   func_rows_data,
+    func_rows_time, func_rows_number, func_rows_prometheus,
 };
 
 const struct func *func_find(unsigned flavours, struct str name)
@@ -15,7 +16,8 @@ const struct func *func_find(unsigned flavours, struct str name)
     return NULL;
 }
 
-void template_list_functions(enum template_flavour flavour, void (*visit)(void *arg, struct str name), void *arg)
+void template_list_functions(enum template_flavour flavour,
+                             void (*visit)(void *arg, struct str name), void *arg)
 {
     for (size_t t = 0; t < ARRAY_LEN(tables); t++)
         for (const struct func *f = tables[t]; f->name.n; f++)
@@ -120,7 +122,8 @@ bool call_result(struct tval_call *c, struct buf *b, struct tval *out, struct er
     return ok;
 }
 
-bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class, struct tval *out, struct err *err)
+bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class,
+                      struct tval *out, struct err *err)
 {
     if (!call_result(c, b, out, err))
         return false;

@@ -92,7 +92,8 @@ static struct route_label_state *label_state(struct tval_call *c, size_t n)
     return state->route_labels;
 }
 
-static bool fail_cycle(const struct route_label_state *s, struct labels labels, size_t from, size_t i, struct err *err)
+static bool fail_cycle(const struct route_label_state *s, struct labels labels, size_t from,
+                       size_t i, struct err *err)
 {
     struct buf b = { .limit_bytes = 512 };
     for (size_t k = from; k < s->chain_count; k++) {
@@ -105,7 +106,8 @@ static bool fail_cycle(const struct route_label_state *s, struct labels labels, 
     return false;
 }
 
-static bool render_label(struct tval_call *c, struct labels labels, size_t i, struct str *value, struct err *err)
+static bool render_label(struct tval_call *c, struct labels labels, size_t i, struct str *value,
+                         struct err *err)
 {
     struct route_label_state *s = label_state(c, labels.n);
     for (size_t k = 0; k < s->chain_count; k++)

@@ -55,7 +55,8 @@ struct prefix_system {
 
 static const struct prefix_system decimal_prefixes = {
     .factor = 1000,
-    .prefixes = { "y", "z", "a", "f", "p", "n", "u", "m", "", "k", "M", "G", "T", "P", "E", "Z", "Y" },
+    .prefixes = { "y", "z", "a", "f", "p", "n", "u", "m", "", "k", "M", "G", "T", "P", "E", "Z",
+                  "Y" },
     .count = 17,
     .none = 8,
 };
@@ -197,7 +198,8 @@ FUNC(to_duration)
 const struct func func_rows_number[] = {
     { STR_INIT("humanize"), FUNC_PROMETHEUS, "a", humanize, FUNC_PLAIN },
     { STR_INIT("humanize1024"), FUNC_PROMETHEUS, "a", humanize1024, FUNC_PLAIN },
-    { STR_INIT("humanizeDuration"), FUNC_ALERTMANAGER | FUNC_PROMETHEUS, "a", humanize_duration, FUNC_PLAIN },
+    { STR_INIT("humanizeDuration"), FUNC_ALERTMANAGER | FUNC_PROMETHEUS, "a", humanize_duration,
+      FUNC_PLAIN },
     { STR_INIT("humanizePercentage"), FUNC_PROMETHEUS, "a", humanize_percentage, FUNC_PLAIN },
     { STR_INIT("humanizeTimestamp"), FUNC_PROMETHEUS, "a", humanize_timestamp, FUNC_PLAIN },
     { STR_INIT("toDuration"), FUNC_PROMETHEUS, "a", to_duration, FUNC_PLAIN },

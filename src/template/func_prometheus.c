@@ -80,7 +80,8 @@ FUNC(strvalue)
 }
 
 /* A stable merge sort: results may be large. */
-static void sort_samples(struct template_sample *v, struct template_sample *tmp, size_t n, struct str name)
+static void sort_samples(struct template_sample *v, struct template_sample *tmp, size_t n,
+                         struct str name)
 {
     if (n < 2)
         return;
@@ -128,7 +129,8 @@ FUNC(named_args)
 
 /* ---- links ---- */
 
-static bool link_to(struct tval_call *c, struct str expr, const char *tab, struct tval *out, struct err *err)
+static bool link_to(struct tval_call *c, struct str expr, const char *tab, struct tval *out,
+                    struct err *err)
 {
     struct buf b;
     call_buf(c, &b);

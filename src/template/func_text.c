@@ -70,7 +70,8 @@ static enum word_part word_part(rune r)
 }
 
 /* One character in title case, or in lower case with what stands around it (a sigma that ends its word). */
-static void append_cased(struct buf *b, struct str s, size_t size, bool title, casing_prefix_context_t before)
+static void append_cased(struct buf *b, struct str s, size_t size, bool title,
+                         casing_prefix_context_t before)
 {
     uint8_t room[32];
     size_t n = sizeof(room);
@@ -79,14 +80,16 @@ static void append_cased(struct buf *b, struct str s, size_t size, bool title, c
     if (title)
         out = u8_totitle(p, size, NULL, NULL, room, &n);
     else
-        out = u8_ct_tolower(p, size, before, u8_casing_suffix_context(p + size, s.n - size), NULL, NULL, room, &n);
+        out = u8_ct_tolower(p, size, before, u8_casing_suffix_context(p + size, s.n - size), NULL,
+                            NULL, room, &n);
     buf_append(b, out ? out : p, out ? n : size);
     if (out != room)
         free(out);
 }
 
 /* Upstream: titleCaser.Transform in golang.org/x/text/cases/map.go. */
-static bool title_case(struct tval_call *c, struct str text, bool lower, struct tval *out, struct err *err)
+static bool title_case(struct tval_call *c, struct str text, bool lower, struct tval *out,
+                       struct err *err)
 {
     struct buf valid, b;
     bool in_word = false, was_middle = false;
@@ -135,7 +138,8 @@ FUNC(trim_space)
     return true;
 }
 
-bool func_join(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
+bool func_join(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out,
+               struct err *err)
 {
     struct buf b;
     (void)args_count;
@@ -177,7 +181,8 @@ FUNC(replace_all)
     struct regex *re = call_regex(c, args[0].v.s, err);
     if (!re)
         return err_wrap(err, "regexp: Compile(`%.*s`)", STR_ARG(args[0].v.s));
-    size_t n = args[2].v.s.n, searches = 1 + n / 64; /* each may read to the end before it takes a short match */
+    size_t n = args[2].v.s.n,
+           searches = 1 + n / 64; /* each may read to the end before it takes a short match */
     if (!call_spend(c, regex_steps(re, n) / REGEX_STEPS_PER_STEP * searches, err))
         return false;
     call_buf(c, &b);

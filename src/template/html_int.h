@@ -40,7 +40,7 @@ enum html_state {
     CONTENT_SCRIPT_TYPE, /* The type attribute of a script element. */
     CONTENT_URL,
     CONTENT_SRCSET,
-    CONTENT_META, /* The content attribute of a meta element. */
+    CONTENT_META,     /* The content attribute of a meta element. */
     CONTENT_META_URL, /* The same after "url=". */
     CONTENT_JS,
     CONTENT_JS_DOUBLE_QUOTED,
@@ -73,9 +73,9 @@ enum url_part { URL_START, URL_PATH, URL_QUERY };
 struct html_context {
     uint32_t js_braces; /* A stack of bits for open braces in template literals: 1 is ${, 0 is {. */
     uint8_t markup, content; /* enum html_state */
-    uint8_t element; /* The current element, if it is one that changes the tokenizer. */
-    uint8_t url_part; /* enum url_part */
-    bool js_after_operand; /* A slash here is a division and not a regular expression. */
+    uint8_t element;         /* The current element, if it is one that changes the tokenizer. */
+    uint8_t url_part;        /* enum url_part */
+    bool js_after_operand;   /* A slash here is a division and not a regular expression. */
     uint8_t name_length;
     char name[54]; /* The start of the tag name, attribute name or script type, in lower case. */
 };
@@ -120,7 +120,7 @@ enum html_state html_attribute_content(struct str name);
 enum {
     ENCODE_DELIMITERS = 1, /* < > " ' and NUL */
     ENCODE_AMPERSAND = 2,
-    ENCODE_PLUS = 4, /* It starts an escape sequence in UTF-7. */
+    ENCODE_PLUS = 4,     /* It starts an escape sequence in UTF-7. */
     ENCODE_UNQUOTED = 8, /* Whatever could end an attribute value without quotes. */
 };
 void html_encode_references(struct buf *out, struct str s, unsigned groups);

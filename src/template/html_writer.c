@@ -14,7 +14,7 @@
 #include "template/vm_int.h"
 
 #define CACHE_BYTES_MAX    (8 * 1024 * 1024) /* The cache is emptied when it exceeds this. */
-#define CACHE_CONTEXTS_MAX 8 /* Per text. In other contexts it is scanned again. */
+#define CACHE_CONTEXTS_MAX 8                 /* Per text. In other contexts it is scanned again. */
 
 /* The result of html_scan() for one text in one context. */
 struct scan_result {

@@ -43,13 +43,13 @@ enum opcode {
     OP_ESCAPE,      /* An OP_CALL of html or urlquery that OP_PRINT follows. */
     OP_JUMP,        /* Jump. */
     OP_JUMP_UNLESS, /* Pop a value and jump if it is false. */
-    OP_AND, /* Pop a true value. For a false one, drop `discard` values below it and jump. */
-    OP_OR, /* The same with true and false exchanged. */
+    OP_AND,        /* Pop a true value. For a false one, drop `discard` values below it and jump. */
+    OP_OR,         /* The same with true and false exchanged. */
     OP_LOOP_START, /* Pop a collection. Select its first element, or jump if it has none. */
-    OP_LOOP_NEXT, /* If there is another element, select it and jump. */
-    OP_TEMPLATE, /* Pop a value and run the template named `text` with it. */
-    OP_RETURN, /* End the template. */
-    OP_FAIL, /* End the rendering with the error message `text`. */
+    OP_LOOP_NEXT,  /* If there is another element, select it and jump. */
+    OP_TEMPLATE,   /* Pop a value and run the template named `text` with it. */
+    OP_RETURN,     /* End the template. */
+    OP_FAIL,       /* End the rendering with the error message `text`. */
 };
 
 /* A part of the source text, as byte offsets. An error message quotes the text from start to end

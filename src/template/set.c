@@ -75,7 +75,8 @@ void template_set_release(struct template_set *set)
 
 static bool check_size(struct str text, struct err *err)
 {
-    return text.n <= TEMPLATE_TEXT_BYTES_MAX || err_set(err, ERR_LIMIT, "template: the text is too long");
+    return text.n <= TEMPLATE_TEXT_BYTES_MAX ||
+           err_set(err, ERR_LIMIT, "template: the text is too long");
 }
 
 /* Returns false for a blank definition of a name that the set already has. */
@@ -91,8 +92,8 @@ bool template_set_parse(struct template_set *set, struct str name, struct str te
     if (set->arena.used_bytes > SET_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "template: the templates are too large");
     struct map fresh = { 0 };
-    bool ok = program_compile(&set->arena, set->flavours, arena_str(&set->arena, name), arena_str(&set->arena, text),
-                              &fresh, err);
+    bool ok = program_compile(&set->arena, set->flavours, arena_str(&set->arena, name),
+                              arena_str(&set->arena, text), &fresh, err);
     struct definition *d;
     for (size_t i = 0; ok && (d = map_next(&fresh, &i)) != NULL;)
         if (overrides(d, set))
@@ -123,7 +124,8 @@ static void compiled_free(struct compiled *c)
     mem_free(c);
 }
 
-static struct compiled *compile(struct template_set *set, struct str name, struct str text, struct err *err)
+static struct compiled *compile(struct template_set *set, struct str name, struct str text,
+                                struct err *err)
 {
     if (!check_size(text, err))
         return NULL;
@@ -180,7 +182,8 @@ static struct str cache_key(struct str name, struct str text, struct buf *b)
     return buf_view(b);
 }
 
-static struct compiled *find_compiled(struct template_renderer *r, struct str name, struct str text, struct err *err)
+static struct compiled *find_compiled(struct template_renderer *r, struct str name, struct str text,
+                                      struct err *err)
 {
     struct buf b = { 0 };
     struct str key = cache_key(name, text, &b);
@@ -222,7 +225,8 @@ bool render_source(struct render_state *state, struct str text, struct buf *out,
     if (text.n == 0)
         return true;
     if (r->running == NESTING_MAX)
-        return err_set(err, ERR_LIMIT, "route labels are nested more than %d levels deep", NESTING_MAX - 1);
+        return err_set(err, ERR_LIMIT, "route labels are nested more than %d levels deep",
+                       NESTING_MAX - 1);
 
     r->running++;
     struct compiled *c = find_compiled(r, state->run->name, text, err);
@@ -245,11 +249,13 @@ struct regex *call_regex(struct tval_call *c, struct str text, struct err *err)
     if (re)
         map_put(&r->regexes, regex_text(re), re);
     size_t effort = 0;
-    return regex_spend_attempt(&effort, re, err) && call_spend(c, effort * STEPS_PER_EFFORT, err) ? re : NULL;
+    return regex_spend_attempt(&effort, re, err) && call_spend(c, effort * STEPS_PER_EFFORT, err)
+               ? re
+               : NULL;
 }
 
-static bool render(struct template_renderer *r, const struct template_run *run, struct str text, bool html,
-                   struct buf *out, struct err *err)
+static bool render(struct template_renderer *r, const struct template_run *run, struct str text,
+                   bool html, struct buf *out, struct err *err)
 {
     static const struct template_hooks none = { 0 };
     if (text.n == 0)
@@ -268,12 +274,15 @@ static bool render(struct template_renderer *r, const struct template_run *run, 
         .html = html ? r->html : NULL,
         .steps_max = run->steps_max ? run->steps_max : TEMPLATE_STEPS_MAX,
         .memory_bytes_start = arena->used_bytes,
-        .memory_bytes_max = run->memory_bytes_max ? run->memory_bytes_max : TEMPLATE_MEMORY_BYTES_MAX,
+        .memory_bytes_max =
+            run->memory_bytes_max ? run->memory_bytes_max : TEMPLATE_MEMORY_BYTES_MAX,
         .spare = r->spare,
     };
 
     /* The bound is on what this rendering writes, not on what the buffer held before. The buffer enforces it. */
-    size_t limit = out->limit_bytes, max = (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;
+    size_t limit = out->limit_bytes,
+           max =
+               (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;
     bool tighter = !out->overflow && (limit == 0 || limit > max);
     if (tighter)
         out->limit_bytes = max;
@@ -287,14 +296,14 @@ static bool render(struct template_renderer *r, const struct template_run *run, 
     return ok;
 }
 
-bool template_render_text(struct template_renderer *r, const struct template_run *run, struct str text, struct buf *out,
-                          struct err *err)
+bool template_render_text(struct template_renderer *r, const struct template_run *run,
+                          struct str text, struct buf *out, struct err *err)
 {
     return render(r, run, text, false, out, err);
 }
 
-bool template_render_html(struct template_renderer *r, const struct template_run *run, struct str text, struct buf *out,
-                          struct err *err)
+bool template_render_html(struct template_renderer *r, const struct template_run *run,
+                          struct str text, struct buf *out, struct err *err)
 {
     return render(r, run, text, true, out, err);
 }

@@ -31,14 +31,16 @@ enum template_flavour { TEMPLATE_ALERTMANAGER = 1, TEMPLATE_PROMETHEUS = 2 };
 #define TEMPLATE_DEPTH_MAX        1000 /* of template calls, and of nested actions */
 
 /* The functions that a flavour adds to Go's own. */
-void template_list_functions(enum template_flavour flavour, void (*visit)(void *arg, struct str name), void *arg);
+void template_list_functions(enum template_flavour flavour,
+                             void (*visit)(void *arg, struct str name), void *arg);
 
 struct template_set;
 struct template_set *template_set_new(enum template_flavour flavour); /* empty, one reference */
 /* Adds the definitions of a text. name is what the text outside of definitions is called and what errors say: the base
  * name of a file, "" for built-in text. Later definitions replace earlier ones as Go does it. The text is copied.
  * Only before the set is shared. ERR_INVALID, ERR_LIMIT. */
-MUST_CHECK bool template_set_parse(struct template_set *set, struct str name, struct str text, struct err *err);
+MUST_CHECK bool template_set_parse(struct template_set *set, struct str name, struct str text,
+                                   struct err *err);
 struct template_set *template_set_retain(struct template_set *set);
 void template_set_release(struct template_set *set);
 
@@ -58,7 +60,8 @@ struct template_hooks {
     /* tz and Time.In: NULL if there is no such zone. */
     struct zone *(*zone)(void *arg, struct str name);
     /* Prometheus: query; the result is a list of samples (template_sample). */
-    bool (*query)(void *arg, struct tval_call *c, struct str expr, struct tval *out, struct err *err);
+    bool (*query)(void *arg, struct tval_call *c, struct str expr, struct tval *out,
+                  struct err *err);
     struct str external_url, path_prefix; /* Prometheus: externalURL, pathPrefix */
     /* Alertmanager: routeLabels. Raw ones are templates, rendered when first asked for. */
     struct labels route_labels;
@@ -81,17 +84,19 @@ struct template_run {
  *
  * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of a hook. A syntax error
  * or malformed HTML leaves `out` unchanged. After any other error, `out` keeps what was written before it. */
-MUST_CHECK bool template_render_text(struct template_renderer *r, const struct template_run *run, struct str text,
-                                     struct buf *out, struct err *err);
-MUST_CHECK bool template_render_html(struct template_renderer *r, const struct template_run *run, struct str text,
-                                     struct buf *out, struct err *err);
+MUST_CHECK bool template_render_text(struct template_renderer *r, const struct template_run *run,
+                                     struct str text, struct buf *out, struct err *err);
+MUST_CHECK bool template_render_html(struct template_renderer *r, const struct template_run *run,
+                                     struct str text, struct buf *out, struct err *err);
 
 /* A sample of Prometheus's query function. */
 struct template_sample {
     struct labels labels;
     struct tval value; /* a float, or a histogram */
 };
-extern const struct tval_class template_sample_class; /* *template.sample; ref.p is a struct template_sample */
-extern const struct tval_class template_vector_class; /* template.queryResult; ref.p is a struct template_sample[] */
+extern const struct tval_class
+    template_sample_class; /* *template.sample; ref.p is a struct template_sample */
+extern const struct tval_class
+    template_vector_class; /* template.queryResult; ref.p is a struct template_sample[] */
 
 #endif

@@ -76,8 +76,9 @@ static void time_string(const struct tval *self, struct buf *out)
 }
 
 #define METHOD(name_)                                                                              \
-    static bool name_(MAY_IGNORE struct tval_call *c, const struct tval *self, MAY_IGNORE const struct tval *args, \
-                      MAY_IGNORE size_t args_count, struct tval *out, MAY_IGNORE struct err *err)
+    static bool name_(MAY_IGNORE struct tval_call *c, const struct tval *self,                     \
+                      MAY_IGNORE const struct tval *args, MAY_IGNORE size_t args_count,            \
+                      struct tval *out, MAY_IGNORE struct err *err)
 
 METHOD(time_format)
 {
@@ -103,7 +104,8 @@ void tval_time_go_syntax(const struct tval *v, struct buf *out)
     struct civil d = civil_of(v);
     buf_printf(out, "time.Date(%lld, time.%.*s, %d, %d, %d, %d, %d, ", (long long)d.year,
                STR_ARG(go_month_name(d.month)), d.day, d.hour, d.minute, d.second, d.ns);
-    bool utc = t->place == TVAL_PLACE_ZONE ? !t->in : t->place == TVAL_PLACE_OFFSET && t->offset_s == 0;
+    bool utc =
+        t->place == TVAL_PLACE_ZONE ? !t->in : t->place == TVAL_PLACE_OFFSET && t->offset_s == 0;
     if (utc) {
         buf_c(out, "time.UTC)");
         return;
@@ -216,13 +218,16 @@ METHOD(time_year)
 
 METHOD(time_month)
 {
-    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_month_class, .v.i = civil_of(self).month };
+    *out =
+        (struct tval){ .kind = TVAL_INT, .class = &tval_month_class, .v.i = civil_of(self).month };
     return true;
 }
 
 METHOD(time_weekday)
 {
-    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_weekday_class, .v.i = civil_of(self).weekday };
+    *out = (struct tval){ .kind = TVAL_INT,
+                          .class = &tval_weekday_class,
+                          .v.i = civil_of(self).weekday };
     return true;
 }
 
@@ -345,7 +350,8 @@ METHOD(time_truncate)
     int64_t d = args[0].v.i;
     *out = *self;
     if (d > 0)
-        *out = moved(self, wire_time_add_ns(self->v.time.t, -(int64_t)remainder_since_zero(self->v.time.t, (uint64_t)d)));
+        *out = moved(self, wire_time_add_ns(self->v.time.t, -(int64_t)remainder_since_zero(
+                                                                self->v.time.t, (uint64_t)d)));
     return true;
 }
 

@@ -4,8 +4,8 @@
 #include "template/value.h"
 
 #include "base/num.h"
-#include "json/writer.h"
 #include "template/func_int.h"
+#include "json/writer.h"
 
 #define JSON_NEST_MAX 64
 
@@ -68,8 +68,8 @@ static bool labels_find(const struct tval *self, struct str key, struct tval *va
 }
 
 /* Alertmanager's lists of names and values join themselves. */
-static bool strs_join(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count,
-                      struct tval *out, struct err *err)
+static bool strs_join(struct tval_call *c, const struct tval *self, const struct tval *args,
+                      size_t args_count, struct tval *out, struct err *err)
 {
     const struct tval joined[] = { args[0], *self };
     (void)args_count;
@@ -85,9 +85,10 @@ const struct tval_class tval_strs_class = {
     .methods = strs_methods,
     .methods_count = ARRAY_LEN(strs_methods),
 };
-const struct tval_class tval_list_class = {
-    .name = STR_INIT("[]interface {}"), .kind = TVAL_LIST, .stride = sizeof(struct tval), .at = list_at
-};
+const struct tval_class tval_list_class = { .name = STR_INIT("[]interface {}"),
+                                            .kind = TVAL_LIST,
+                                            .stride = sizeof(struct tval),
+                                            .at = list_at };
 const struct tval_class tval_dict_class = { .name = STR_INIT("map[string]interface {}"),
                                             .kind = TVAL_MAP,
                                             .nil_missing = true,
@@ -133,11 +134,19 @@ bool tval_truth(const struct tval *v)
 
 struct str tval_type_name(const struct tval *v)
 {
-    static const char *const names[] = {
-        [TVAL_NONE] = "<nil>",    [TVAL_NIL] = "interface {}",   [TVAL_BOOL] = "bool",  [TVAL_INT] = "int",
-        [TVAL_FLOAT] = "float64", [TVAL_COMPLEX] = "complex128", [TVAL_STR] = "string",
-        [TVAL_UINT] = "uint8", /* the only one there is: an element of a string */
-    };
+    static const char
+        *const
+            names
+                [] = {
+                    [TVAL_NONE] = "<nil>",
+                    [TVAL_NIL] = "interface {}",
+                    [TVAL_BOOL] = "bool",
+                    [TVAL_INT] = "int",
+                    [TVAL_FLOAT] = "float64",
+                    [TVAL_COMPLEX] = "complex128",
+                    [TVAL_STR] = "string",
+                    [TVAL_UINT] = "uint8", /* the only one there is: an element of a string */
+                };
     if (v->class)
         return v->class->name;
     ASSERT(v->kind <= TVAL_STR); /* a composite value has a class */

@@ -16,9 +16,9 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/str.h"
-#include "json/writer.h"
 #include "model/gotime.h"
 #include "model/labels.h"
+#include "json/writer.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -56,7 +56,8 @@ struct tval_time {
 
 struct tval {
     enum tval_kind kind;
-    const struct tval_class *class; /* NULL: the unnamed basic type. Lists, maps, structs, times always have one */
+    const struct tval_class
+        *class; /* NULL: the unnamed basic type. Lists, maps, structs, times always have one */
     union {
         bool b;
         int64_t i;
@@ -83,14 +84,15 @@ struct tval_call {
 /* A scratch buffer bounded by a share of the rendering's memory. call_list_result ends it and makes a list of the elements that
  * were appended; ERR_LIMIT if it overflowed. */
 void call_buf(struct tval_call *c, struct buf *b);
-MUST_CHECK bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class, struct tval *out,
-                                 struct err *err);
+MUST_CHECK bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class,
+                                 struct tval *out, struct err *err);
 
 struct tval_field {
     struct str name;
-    struct str json; /* empty: left out of JSON */
+    struct str json;                                 /* empty: left out of JSON */
     void (*get)(const void *self, struct tval *out); /* sets all of out */
-    size_t text; /* 1 + the offset of a struct str in *self that get() shows as a plain string; 0: get() has to be asked */
+    size_t
+        text; /* 1 + the offset of a struct str in *self that get() shows as a plain string; 0: get() has to be asked */
 };
 #define TVAL_TEXT(type, member) (offsetof(type, member) + 1)
 
@@ -101,15 +103,15 @@ struct tval_method {
     struct str name;
     const char *params;
     /* Arguments are checked. On failure sets err (ERR_INVALID: the plain cause) and returns false. */
-    bool (*call)(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count,
-                 struct tval *out, struct err *err);
+    bool (*call)(struct tval_call *c, const struct tval *self, const struct tval *args,
+                 size_t args_count, struct tval *out, struct err *err);
 };
 
 struct tval_class {
     struct str name; /* as %T prints it: "template.KV" */
     enum tval_kind kind;
-    bool pointer;    /* name is *T: printf shows &{...} */
-    size_t stride;   /* lists: bytes of an element in the array at ref.p */
+    bool pointer;     /* name is *T: printf shows &{...} */
+    size_t stride;    /* lists: bytes of an element in the array at ref.p */
     bool nil_missing; /* maps: a missing key gives nil; else the empty string */
     /* Lists: element i (key untouched). Maps: entry i in sorted key order. */
     void (*at)(const struct tval *self, size_t i, struct str *key, struct tval *value);
@@ -123,18 +125,22 @@ struct tval_class {
     void (*string)(const struct tval *self, struct buf *out);
 };
 
-extern const struct tval_class tval_html_class;     /* template.HTML, a TVAL_STR */
-extern const struct tval_class tval_url_class;      /* template.URL, a TVAL_STR */
-extern const struct tval_class tval_int64_class;    /* int64, which is not int: what Unix() and Milliseconds() give */
+extern const struct tval_class tval_html_class; /* template.HTML, a TVAL_STR */
+extern const struct tval_class tval_url_class;  /* template.URL, a TVAL_STR */
+extern const struct tval_class
+    tval_int64_class; /* int64, which is not int: what Unix() and Milliseconds() give */
 extern const struct tval_class tval_duration_class; /* time.Duration, a TVAL_INT of nanoseconds */
 extern const struct tval_class tval_month_class;    /* time.Month, a TVAL_INT */
 extern const struct tval_class tval_weekday_class;  /* time.Weekday, a TVAL_INT */
 extern const struct tval_class tval_time_class;     /* time.Time */
-extern const struct tval_class tval_zone_class;     /* *time.Location; ref.p is a struct zone, NULL for UTC (time.c has others) */
-extern const struct tval_class tval_strs_class;     /* []string; ref.p is a struct str[] */
-extern const struct tval_class tval_list_class;     /* []interface {}; ref.p is a struct tval[] */
-extern const struct tval_class tval_dict_class;     /* map[string]interface {}; ref.p is a struct tval_entry[] by key */
-extern const struct tval_class tval_labels_class;   /* map[string]string; ref.p is a struct label[] by name */
+extern const struct tval_class
+    tval_zone_class; /* *time.Location; ref.p is a struct zone, NULL for UTC (time.c has others) */
+extern const struct tval_class tval_strs_class; /* []string; ref.p is a struct str[] */
+extern const struct tval_class tval_list_class; /* []interface {}; ref.p is a struct tval[] */
+extern const struct tval_class
+    tval_dict_class; /* map[string]interface {}; ref.p is a struct tval_entry[] by key */
+extern const struct tval_class
+    tval_labels_class; /* map[string]string; ref.p is a struct label[] by name */
 
 struct tval_entry {
     struct str key;
@@ -179,7 +185,9 @@ static inline struct tval tval_duration(int64_t ns)
 }
 static inline struct tval tval_at_time(struct wire_time t, int32_t offset_s)
 {
-    return (struct tval){ .kind = TVAL_TIME, .class = &tval_time_class, .v.time = { .t = t, .offset_s = offset_s } };
+    return (struct tval){ .kind = TVAL_TIME,
+                          .class = &tval_time_class,
+                          .v.time = { .t = t, .offset_s = offset_s } };
 }
 
 void tval_to_go_time(const struct tval *v, struct go_time *out); /* of a TVAL_TIME */
@@ -194,7 +202,8 @@ void tval_print(const struct tval *v, struct buf *out);
 void tval_print_plain(const struct tval *v, struct buf *out);
 /* The value as encoding/json writes it, with HTML escaping and without a newline. Fails on NaN and infinities. */
 MUST_CHECK bool tval_json(const struct tval *v, struct buf *out, struct err *err);
-MUST_CHECK bool tval_write_json(const struct tval *v, struct json_writer *w, struct err *err); /* as the next value of w */
+MUST_CHECK bool tval_write_json(const struct tval *v, struct json_writer *w,
+                                struct err *err); /* as the next value of w */
 /* Go's type name, as %T prints it. */
 struct str tval_type_name(const struct tval *v);
 /* Truth as `if` sees it. */

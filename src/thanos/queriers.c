@@ -33,14 +33,20 @@ struct queriers {
     struct peer *peers;
     struct queriers_stats stats;
     atomic_size_t turn;
-    struct lock lock; /* guards the names of all peers. Held while names are looked up, twice a minute. Rank: 20 */
+    struct lock
+        lock; /* guards the names of all peers. Held while names are looked up, twice a minute. Rank: 20 */
 };
 
 static const struct metric_desc descs[] = {
-    METRIC_VEC(COUNTER, struct queriers_stats, warned, "thanos_rule_evaluation_with_warnings_total",
-               "Rule queries for which the querier returned warnings. Their results may be incomplete.", "strategy"),
-    METRIC(COUNTER, struct queriers_stats, lookups, "thanos_rule_query_apis_dns_lookups_total", "Querier names that the ruler tried to resolve."),
-    METRIC(COUNTER, struct queriers_stats, lookup_failures, "thanos_rule_query_apis_dns_failures_total", "Querier names that the ruler could not resolve."),
+    METRIC_VEC(
+        COUNTER, struct queriers_stats, warned, "thanos_rule_evaluation_with_warnings_total",
+        "Rule queries for which the querier returned warnings. Their results may be incomplete.",
+        "strategy"),
+    METRIC(COUNTER, struct queriers_stats, lookups, "thanos_rule_query_apis_dns_lookups_total",
+           "Querier names that the ruler tried to resolve."),
+    METRIC(COUNTER, struct queriers_stats, lookup_failures,
+           "thanos_rule_query_apis_dns_failures_total",
+           "Querier names that the ruler could not resolve."),
 };
 
 /* ---- one question ---- */
@@ -48,34 +54,51 @@ static const struct metric_desc descs[] = {
 static void write_form(const struct queriers *s, const struct rule_question *q, struct buf *form)
 {
     http_form_add(form, "query", q->query);
-    buf_printf(form, "&time=%lld.%03lld", (long long)(q->at_ms / 1000), (long long)(q->at_ms % 1000));
+    buf_printf(form, "&time=%lld.%03lld", (long long)(q->at_ms / 1000),
+               (long long)(q->at_ms % 1000));
     if (!s->o.plain)
         buf_printf(form, "&dedup=true&partial_response=%s", q->partial ? "true" : "false");
 }
 
-static void tell_warnings(struct queriers *s, const struct rule_question *q, const struct str_list *warnings)
+static void tell_warnings(struct queriers *s, const struct rule_question *q,
+                          const struct str_list *warnings)
 {
     bool partial = false;
     for (size_t i = 0; i < warnings->n; i++) {
-        log_warn("a query has warnings", LOG_STR("warning", warnings->v[i]), LOG_STR("query", q->query));
+        log_warn("a query has warnings", LOG_STR("warning", warnings->v[i]),
+                 LOG_STR("query", q->query));
         partial |= !str_starts(warnings->v[i], STR("PromQL "));
     }
     if (partial)
-        counter_add_shared(metric_vec_counter(s->stats.warned, (struct str[]){ q->partial ? STR("warn") : STR("abort") }), 1);
+        counter_add_shared(
+            metric_vec_counter(s->stats.warned,
+                               (struct str[]){ q->partial ? STR("warn") : STR("abort") }),
+            1);
 }
 
-static bool ask_one(struct queriers *s, const struct peer *p, struct str address, const struct rule_question *q, struct arena *a,
-                    struct rule_elements *out, struct err *err)
+static bool ask_one(struct queriers *s, const struct peer *p, struct str address,
+                    const struct rule_question *q, struct arena *a, struct rule_elements *out,
+                    struct err *err)
 {
-    static const struct http_header form_type = { STR_INIT("Content-Type"), STR_INIT("application/x-www-form-urlencoded") };
+    static const struct http_header form_type = { STR_INIT("Content-Type"),
+                                                  STR_INIT("application/x-www-form-urlencoded") };
     struct buf form = { 0 }, body = { 0 };
     struct str_list warnings;
     struct http_ending asking = { 0 };
     write_form(s, q, &form);
     struct str prefix = str_trim_set(p->given->path_prefix, STR("/"));
-    struct str url = arena_printf(a, "%.*s://%.*s%s%.*s/api/v1/query", STR_ARG(p->given->scheme), STR_ARG(address), prefix.n ? "/" : "", STR_ARG(prefix));
-    struct http_call call = { .method = STR("POST"), .url = url, .headers = &form_type, .headers_count = 1, .body = buf_view(&form), .config = &p->client.http,
-                              .timeout_ms = s->o.timeout_ms, .fail_if_cut = true, .response_bytes_max = ANSWER_BYTES_MAX, .body_into = &body };
+    struct str url = arena_printf(a, "%.*s://%.*s%s%.*s/api/v1/query", STR_ARG(p->given->scheme),
+                                  STR_ARG(address), prefix.n ? "/" : "", STR_ARG(prefix));
+    struct http_call call = { .method = STR("POST"),
+                              .url = url,
+                              .headers = &form_type,
+                              .headers_count = 1,
+                              .body = buf_view(&form),
+                              .config = &p->client.http,
+                              .timeout_ms = s->o.timeout_ms,
+                              .fail_if_cut = true,
+                              .response_bytes_max = ANSWER_BYTES_MAX,
+                              .body_into = &body };
     if (s->o.get) {
         call.method = STR("GET");
         call.url = arena_printf(a, "%.*s?%.*s", STR_ARG(url), STR_ARG(buf_view(&form)));
@@ -90,7 +113,8 @@ static bool ask_one(struct queriers *s, const struct peer *p, struct str address
     else if (!query_answer_read(a, arena_str(a, buf_view(&body)), out, &warnings, err))
         err_wrap(err, "%.*s answers %d", STR_ARG(address), asking.status);
     else
-        ok = asking.status / 100 == 2 || err_set(err, ERR_UNAVAILABLE, "%.*s answers %d", STR_ARG(address), asking.status);
+        ok = asking.status / 100 == 2 ||
+             err_set(err, ERR_UNAVAILABLE, "%.*s answers %d", STR_ARG(address), asking.status);
     if (ok)
         tell_warnings(s, q, &warnings);
     buf_deinit(&form);
@@ -98,16 +122,25 @@ static bool ask_one(struct queriers *s, const struct peer *p, struct str address
     return ok;
 }
 
-static bool ask_grpc(struct queriers *s, struct str address, const struct rule_question *q, struct arena *a, struct rule_elements *out, struct err *err)
+static bool ask_grpc(struct queriers *s, struct str address, const struct rule_question *q,
+                     struct arena *a, struct rule_elements *out, struct err *err)
 {
-    const struct query_request given = { .query = q->query, .start_s = q->at_ms / 1000, .timeout_s = s->o.timeout_ms / 1000, .dedup = true,
-                                         .partial = q->partial, .batch = SERIES_A_MESSAGE };
+    const struct query_request given = { .query = q->query,
+                                         .start_s = q->at_ms / 1000,
+                                         .timeout_s = s->o.timeout_ms / 1000,
+                                         .dedup = true,
+                                         .partial = q->partial,
+                                         .batch = SERIES_A_MESSAGE };
     struct buf request = { 0 };
     query_request_write(&request, &given);
-    struct grpc_ask ask = { .target = address, .method = STR(QUERY_INSTANT), .message = buf_view(&request), .timeout_ms = s->o.timeout_ms,
+    struct grpc_ask ask = { .target = address,
+                            .method = STR(QUERY_INSTANT),
+                            .message = buf_view(&request),
+                            .timeout_ms = s->o.timeout_ms,
                             .bytes_max = ANSWER_BYTES_MAX };
     struct query_found found = { 0 };
-    bool ok = grpc_ask_all(s->grpc, &ask, 1, s->o.stop) || err_set(err, ERR_CANCELLED, "the process ends");
+    bool ok = grpc_ask_all(s->grpc, &ask, 1, s->o.stop) ||
+              err_set(err, ERR_CANCELLED, "the process ends");
     ok = ok && (ask.ok || err_copy(err, &ask.err));
     struct str rest = buf_view(&ask.messages), message;
     while (ok && grpc_next(&rest, &message))
@@ -150,7 +183,8 @@ static void refresh(struct queriers *s, struct peer *p)
     arena_deinit(&a);
 }
 
-static void add_places(struct arena *a, const struct names *names, const struct peer *peer, struct place *v, size_t *n)
+static void add_places(struct arena *a, const struct names *names, const struct peer *peer,
+                       struct place *v, size_t *n)
 {
     for (size_t i = 0; i < names->found.n; i++)
         v[(*n)++] = (struct place){ peer, arena_str(a, names->found.v[i]) };
@@ -174,7 +208,8 @@ static struct place *places_now(struct queriers *s, struct arena *a, size_t *n)
     return v;
 }
 
-bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err)
+bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q,
+                  struct rule_elements *out, struct err *err)
 {
     struct queriers *s = queriers;
     size_t n, first = atomic_fetch_add(&s->turn, 1);
@@ -182,11 +217,13 @@ bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q
     err_set(err, ERR_UNAVAILABLE, "no address is known");
     for (size_t i = 0; i < n; i++) {
         const struct place *p = &places[(first + i) % n];
-        if (p->peer ? ask_one(s, p->peer, p->address, q, a, out, err) : ask_grpc(s, p->address, q, a, out, err))
+        if (p->peer ? ask_one(s, p->peer, p->address, q, a, out, err)
+                    : ask_grpc(s, p->address, q, a, out, err))
             return true;
         if (err->code == ERR_CANCELLED)
             return false;
-        log_error("a querier does not answer", LOG_STR("address", p->address), LOG_STR("query", q->query), LOG_ERR(err));
+        log_error("a querier does not answer", LOG_STR("address", p->address),
+                  LOG_STR("query", q->query), LOG_ERR(err));
     }
     err->code = ERR_UNAVAILABLE;
     return err_wrap(err, "no query API server reachable");
@@ -194,7 +231,8 @@ bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q
 
 /* ---- life ---- */
 
-static bool peer_init(struct peer *p, const struct ruler_peers *given, struct queriers_stats *stats, struct arena *a, struct err *err)
+static bool peer_init(struct peer *p, const struct ruler_peers *given, struct queriers_stats *stats,
+                      struct arena *a, struct err *err)
 {
     struct binding b = { .arena = a };
     p->given = given;
@@ -207,7 +245,8 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
         p->client.http.basic_auth->username = given->user;
         p->client.http.basic_auth->password = given->password;
     }
-    return http_client_config_check(&b, &p->client.http, err) && http_client_config_check_build(&p->client.http, err);
+    return http_client_config_check(&b, &p->client.http, err) &&
+           http_client_config_check_build(&p->client.http, err);
 }
 
 struct queriers *queriers_new(const struct queriers_options *o, struct err *err)

@@ -55,7 +55,8 @@ static void read_sample(struct json_reader *r, struct arena *a, struct element_l
     l->n -= !is_float;
 }
 
-static bool read_result(struct arena *a, struct str type, struct str result, struct element_list *l, struct err *err)
+static bool read_result(struct arena *a, struct str type, struct str result, struct element_list *l,
+                        struct err *err)
 {
     struct json_reader r;
     json_reader_init(&r, result, a);
@@ -86,7 +87,8 @@ static void read_warnings(struct json_reader *r, struct arena *a, struct str_lis
             v[out->n++] = one;
 }
 
-bool query_answer_read(struct arena *a, struct str body, struct rule_elements *out, struct str_list *warnings, struct err *err)
+bool query_answer_read(struct arena *a, struct str body, struct rule_elements *out,
+                       struct str_list *warnings, struct err *err)
 {
     struct json_reader r;
     struct str key, type = STR_EMPTY, result = STR_EMPTY, said = STR_EMPTY;

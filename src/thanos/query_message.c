@@ -9,20 +9,44 @@
 
 /* The numbers of equal fields in QueryRequest and QueryRangeRequest. */
 struct request_fields {
-    uint32_t start, end, step, timeout, resolution, replica_label, stores, dedup, partial, shard, lookback, batch;
+    uint32_t start, end, step, timeout, resolution, replica_label, stores, dedup, partial, shard,
+        lookback, batch;
 };
-static const struct request_fields instant_fields = { .start = 2, .timeout = 3, .resolution = 4, .replica_label = 5, .stores = 6, .dedup = 7, .partial = 8,
-                                                      .shard = 11, .lookback = 12, .batch = 15 };
-static const struct request_fields range_fields = { .start = 2, .end = 3, .step = 4, .timeout = 5, .resolution = 6, .replica_label = 7, .stores = 8, .dedup = 9,
-                                                    .partial = 10, .shard = 13, .lookback = 14, .batch = 17 };
+static const struct request_fields instant_fields = { .start = 2,
+                                                      .timeout = 3,
+                                                      .resolution = 4,
+                                                      .replica_label = 5,
+                                                      .stores = 6,
+                                                      .dedup = 7,
+                                                      .partial = 8,
+                                                      .shard = 11,
+                                                      .lookback = 12,
+                                                      .batch = 15 };
+static const struct request_fields range_fields = { .start = 2,
+                                                    .end = 3,
+                                                    .step = 4,
+                                                    .timeout = 5,
+                                                    .resolution = 6,
+                                                    .replica_label = 7,
+                                                    .stores = 8,
+                                                    .dedup = 9,
+                                                    .partial = 10,
+                                                    .shard = 13,
+                                                    .lookback = 14,
+                                                    .batch = 17 };
 
-static void take_number(const struct request_fields *n, const struct pb_field *f, struct query_request *out)
+static void take_number(const struct request_fields *n, const struct pb_field *f,
+                        struct query_request *out)
 {
     const struct {
         uint32_t number;
         int64_t *to;
-    } numbers[] = { { n->start, &out->start_s }, { n->end, &out->end_s }, { n->step, &out->step_s }, { n->timeout, &out->timeout_s },
-                    { n->resolution, &out->resolution_s }, { n->lookback, &out->lookback_s } };
+    } numbers[] = { { n->start, &out->start_s },
+                    { n->end, &out->end_s },
+                    { n->step, &out->step_s },
+                    { n->timeout, &out->timeout_s },
+                    { n->resolution, &out->resolution_s },
+                    { n->lookback, &out->lookback_s } };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         if (f->number == numbers[i].number)
             *numbers[i].to = pb_i64(f);
@@ -36,7 +60,8 @@ static void take_number(const struct request_fields *n, const struct pb_field *f
 
 #define SECONDS_MAX (INT64_MAX / 1000 / 8) /* so that sums of them, in milliseconds, fit */
 
-bool query_request_read(struct arena *a, bool is_range, struct str message, struct query_request *out, struct err *err)
+bool query_request_read(struct arena *a, bool is_range, struct str message,
+                        struct query_request *out, struct err *err)
 {
     const struct request_fields *n = is_range ? &range_fields : &instant_fields;
     struct pb_reader pb;
@@ -55,9 +80,11 @@ bool query_request_read(struct arena *a, bool is_range, struct str message, stru
         else if (f.number == n->replica_label)
             v[out->replica_labels.n++] = f.bytes;
         else if (f.bytes.n && (f.number == n->stores || f.number == n->shard))
-            return err_set(err, ERR_INVALID, "%s are not served", f.number == n->stores ? "store matchers" : "shards of a query");
+            return err_set(err, ERR_INVALID, "%s are not served",
+                           f.number == n->stores ? "store matchers" : "shards of a query");
     }
-    const int64_t times[] = { out->start_s, out->end_s, out->step_s, out->resolution_s, out->lookback_s };
+    const int64_t times[] = { out->start_s, out->end_s, out->step_s, out->resolution_s,
+                              out->lookback_s };
     for (size_t i = 0; i < ARRAY_LEN(times); i++)
         if (times[i] > SECONDS_MAX || times[i] < -SECONDS_MAX)
             return err_set(err, ERR_INVALID, "%lld seconds are out of range", (long long)times[i]);
@@ -70,8 +97,15 @@ void query_request_write(struct buf *out, const struct query_request *q)
     const struct {
         uint32_t number;
         int64_t v;
-    } numbers[] = { { n->start, q->start_s }, { n->end, q->end_s }, { n->step, q->step_s }, { n->timeout, q->timeout_s }, { n->resolution, q->resolution_s },
-                    { n->lookback, q->lookback_s }, { n->dedup, q->dedup }, { n->partial, q->partial }, { n->batch, (int64_t)q->batch } };
+    } numbers[] = { { n->start, q->start_s },
+                    { n->end, q->end_s },
+                    { n->step, q->step_s },
+                    { n->timeout, q->timeout_s },
+                    { n->resolution, q->resolution_s },
+                    { n->lookback, q->lookback_s },
+                    { n->dedup, q->dedup },
+                    { n->partial, q->partial },
+                    { n->batch, (int64_t)q->batch } };
     pb_write_str(out, 1, q->query);
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         if (numbers[i].number && numbers[i].v)
@@ -102,7 +136,8 @@ static void write_series(struct buf *out, uint32_t number, const struct promql_s
     pb_end(out, series);
 }
 
-void query_result_send(const struct promql_result *r, size_t batch, bool (*send)(void *arg, struct str message), void *arg)
+void query_result_send(const struct promql_result *r, size_t batch,
+                       bool (*send)(void *arg, struct str message), void *arg)
 {
     const struct promql_series scalar = { .t = &r->t, .v = &r->scalar, .n = 1 };
     const struct promql_series *v = r->type == PROMQL_SCALAR ? &scalar : r->series;
@@ -153,7 +188,8 @@ static bool read_float(struct str message, double *out)
     return !pb.failed;
 }
 
-static bool read_histogram(struct arena *a, struct str message, const struct float_histogram **out, struct err *err)
+static bool read_histogram(struct arena *a, struct str message, const struct float_histogram **out,
+                           struct err *err)
 {
     struct histogram_message m;
     struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
@@ -167,7 +203,8 @@ static bool read_histogram(struct arena *a, struct str message, const struct flo
     return float_histogram_check(h, err);
 }
 
-static bool read_series(struct arena *a, struct str message, struct query_found *out, struct err *err)
+static bool read_series(struct arena *a, struct str message, struct query_found *out,
+                        struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
@@ -195,12 +232,14 @@ static void add_warning(struct arena *a, struct query_found *out, struct str tex
 {
     if (out->warnings.n == WARNINGS_MAX)
         return;
-    struct str *v = out->warnings.n ? (struct str *)(uintptr_t)out->warnings.v : arena_alloc_array(a, WARNINGS_MAX, sizeof *v);
+    struct str *v = out->warnings.n ? (struct str *)(uintptr_t)out->warnings.v
+                                    : arena_alloc_array(a, WARNINGS_MAX, sizeof *v);
     v[out->warnings.n++] = arena_str(a, text);
     out->warnings.v = v;
 }
 
-static bool read_batch(struct arena *a, struct str message, struct query_found *out, struct err *err)
+static bool read_batch(struct arena *a, struct str message, struct query_found *out,
+                       struct err *err)
 {
     struct pb_reader pb;
     pb_reader_init(&pb, message);

@@ -1,11 +1,11 @@
 #include "thanos/query_params.h"
 
 #include "base/num.h"
-#include "json/reader.h"
 #include "model/duration.h"
 #include "promql/promql.h"
 #include "regex/effort.h"
 #include "wire/pb.h"
+#include "json/reader.h"
 
 #include <math.h>
 
@@ -16,27 +16,38 @@ static bool read_bool(const struct http_params *ps, const char *name, bool *out,
 {
     struct str s = http_param_get(ps, str_c(name));
     return s.n == 0 || num_parse_bool(s, out) ||
-           err_set(err, ERR_INVALID, "'%s' parameter: strconv.ParseBool: parsing \"%.*s\": invalid syntax", name, STR_ARG(s));
+           err_set(err, ERR_INVALID,
+                   "'%s' parameter: strconv.ParseBool: parsing \"%.*s\": invalid syntax", name,
+                   STR_ARG(s));
 }
 
-static bool read_resolution(const struct http_params *ps, const struct query_defaults *d, int64_t step_ms, int64_t *out, struct err *err)
+static bool read_resolution(const struct http_params *ps, const struct query_defaults *d,
+                            int64_t step_ms, int64_t *out, struct err *err)
 {
     struct str s = http_param_get(ps, STR("max_source_resolution"));
     double seconds;
     bool automatic = str_eq(s, STR("auto"));
     if (s.n == 0 || automatic) {
-        *out = !automatic && !d->auto_downsampling ? 0 : step_ms ? step_ms / 5 : d->instant_resolution_ms;
+        *out = !automatic && !d->auto_downsampling ? 0
+               : step_ms                           ? step_ms / 5
+                                                   : d->instant_resolution_ms;
         return true;
     }
     if (num_parse_f64(s, &seconds, NULL) && fabs(seconds) < 9e12)
         *out = (int64_t)(seconds * 1000);
     else if (!duration_parse(s, out, err))
-        return err_set(err, ERR_INVALID, "'max_source_resolution' parameter: cannot parse \"%.*s\" to a valid duration", STR_ARG(s));
-    return *out >= 0 || err_set(err, ERR_INVALID, "negative 'max_source_resolution' is not accepted. Try a positive integer");
+        return err_set(
+            err, ERR_INVALID,
+            "'max_source_resolution' parameter: cannot parse \"%.*s\" to a valid duration",
+            STR_ARG(s));
+    return *out >= 0 ||
+           err_set(err, ERR_INVALID,
+                   "negative 'max_source_resolution' is not accepted. Try a positive integer");
 }
 
 /* From JSON to the message. */
-static bool read_shard(const struct http_params *ps, struct arena *a, struct str *out, struct err *err)
+static bool read_shard(const struct http_params *ps, struct arena *a, struct str *out,
+                       struct err *err)
 {
     struct str text = http_param_get(ps, STR("shard_info")), key;
     struct buf message = { 0 };
@@ -64,7 +75,8 @@ static bool read_shard(const struct http_params *ps, struct arena *a, struct str
     return jr_finish(&r, err) || err_wrap(err, "'shard_info' parameter");
 }
 
-bool query_params_selectors(struct arena *a, struct str_list texts, struct matchers *sets, size_t *count, struct err *err)
+bool query_params_selectors(struct arena *a, struct str_list texts, struct matchers *sets,
+                            size_t *count, struct err *err)
 {
     size_t effort = 0;
     while (*count < texts.n) {
@@ -79,15 +91,21 @@ bool query_params_selectors(struct arena *a, struct str_list texts, struct match
     return true;
 }
 
-bool query_params_read(const struct http_params *ps, const struct query_defaults *d, int64_t step_ms, struct arena *a, struct view_options *out,
-                       struct err *err)
+bool query_params_read(const struct http_params *ps, const struct query_defaults *d,
+                       int64_t step_ms, struct arena *a, struct view_options *out, struct err *err)
 {
-    struct str_list labels = http_param_all(a, ps, STR("replicaLabels[]")), stores = http_param_all(a, ps, STR("storeMatch[]"));
+    struct str_list labels = http_param_all(a, ps, STR("replicaLabels[]")),
+                    stores = http_param_all(a, ps, STR("storeMatch[]"));
     struct matchers *match = arena_alloc_array(a, stores.n, sizeof *match);
-    *out = (struct view_options){ .dedup = true, .partial = d->partial, .replica_labels = labels.n ? labels : d->replica_labels, .store_match = match };
+    *out = (struct view_options){ .dedup = true,
+                                  .partial = d->partial,
+                                  .replica_labels = labels.n ? labels : d->replica_labels,
+                                  .store_match = match };
     return query_params_selectors(a, stores, match, &out->store_match_count, err) &&
-           read_bool(ps, "dedup", &out->dedup, err) && read_bool(ps, "partial_response", &out->partial, err) &&
-           read_resolution(ps, d, step_ms, &out->resolution_ms, err) && read_shard(ps, a, &out->shard, err);
+           read_bool(ps, "dedup", &out->dedup, err) &&
+           read_bool(ps, "partial_response", &out->partial, err) &&
+           read_resolution(ps, d, step_ms, &out->resolution_ms, err) &&
+           read_shard(ps, a, &out->shard, err);
 }
 
 int64_t query_lookback(int64_t lookback_ms, int64_t resolution_ms)

@@ -13,12 +13,14 @@ struct query_defaults {
 };
 /* step_ms 0: an instant query, or none. Lists are in the arena; out->store_match has matchers to be released, also after a failure.
  * ERR_INVALID names the parameter. */
-MUST_CHECK bool query_params_read(const struct http_params *ps, const struct query_defaults *d, int64_t step_ms, struct arena *a,
-                                  struct view_options *out, struct err *err);
+MUST_CHECK bool query_params_read(const struct http_params *ps, const struct query_defaults *d,
+                                  int64_t step_ms, struct arena *a, struct view_options *out,
+                                  struct err *err);
 /* Coarse chunks have few points: a query has to look back far enough to find one. */
 int64_t query_lookback(int64_t lookback_ms, int64_t resolution_ms);
 
 /* The selectors of one parameter, bounded together. *count, 0 at first, says how many sets have to be released, after a failure too. */
-MUST_CHECK bool query_params_selectors(struct arena *a, struct str_list texts, struct matchers *sets, size_t *count, struct err *err);
+MUST_CHECK bool query_params_selectors(struct arena *a, struct str_list texts,
+                                       struct matchers *sets, size_t *count, struct err *err);
 
 #endif

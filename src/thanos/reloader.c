@@ -23,26 +23,37 @@ struct reloader_stats {
     struct gauge ok, at;
 };
 static const struct metric_desc descs[] = {
-    METRIC(COUNTER, struct reloader_stats, reloads, "thanos_sidecar_reloader_reloads_total", "Attempts to make Prometheus reload its configuration."),
-    METRIC(COUNTER, struct reloader_stats, failures, "thanos_sidecar_reloader_reloads_failed_total", "Attempts to make Prometheus reload that ended in an error."),
-    METRIC(COUNTER, struct reloader_stats, applies, "thanos_sidecar_reloader_config_apply_operations_total", "Checks of the watched configuration and rule files."),
-    METRIC(COUNTER, struct reloader_stats, apply_failures, "thanos_sidecar_reloader_config_apply_operations_failed_total",
+    METRIC(COUNTER, struct reloader_stats, reloads, "thanos_sidecar_reloader_reloads_total",
+           "Attempts to make Prometheus reload its configuration."),
+    METRIC(COUNTER, struct reloader_stats, failures, "thanos_sidecar_reloader_reloads_failed_total",
+           "Attempts to make Prometheus reload that ended in an error."),
+    METRIC(COUNTER, struct reloader_stats, applies,
+           "thanos_sidecar_reloader_config_apply_operations_total",
+           "Checks of the watched configuration and rule files."),
+    METRIC(COUNTER, struct reloader_stats, apply_failures,
+           "thanos_sidecar_reloader_config_apply_operations_failed_total",
            "Checks of the watched files that could not read or expand them."),
-    METRIC(GAUGE, struct reloader_stats, ok, "thanos_sidecar_reloader_last_reload_successful", "1 if the latest attempt to make Prometheus reload succeeded, otherwise 0."),
-    METRIC(GAUGE, struct reloader_stats, at, "thanos_sidecar_reloader_last_reload_success_timestamp_seconds", "Unix time at which the sidecar last made Prometheus reload."),
+    METRIC(GAUGE, struct reloader_stats, ok, "thanos_sidecar_reloader_last_reload_successful",
+           "1 if the latest attempt to make Prometheus reload succeeded, otherwise 0."),
+    METRIC(GAUGE, struct reloader_stats, at,
+           "thanos_sidecar_reloader_last_reload_success_timestamp_seconds",
+           "Unix time at which the sidecar last made Prometheus reload."),
 };
 
 struct reloader {
     struct reloader_options o;
-    struct buf looks, content; /* of the files when they were last looked at, and when Prometheus last took them */
+    struct buf looks,
+        content; /* of the files when they were last looked at, and when Prometheus last took them */
     struct reloader_stats stats;
 };
 
 /* ---- files ---- */
 
-typedef bool visit_file(struct reloader *r, struct str path, const struct fs_stat *st, struct buf *out, struct err *err);
+typedef bool visit_file(struct reloader *r, struct str path, const struct fs_stat *st,
+                        struct buf *out, struct err *err);
 
-static bool walk(struct reloader *r, struct str path, int depth, visit_file *visit, struct buf *out, struct err *err)
+static bool walk(struct reloader *r, struct str path, int depth, visit_file *visit, struct buf *out,
+                 struct err *err)
 {
     struct fs *fs = r->o.fs;
     struct fs_stat st;
@@ -53,9 +64,12 @@ static bool walk(struct reloader *r, struct str path, int depth, visit_file *vis
         return false;
     if (!st.is_dir)
         return visit(r, path, &st, out, err);
-    bool ok = depth < DEPTH_MAX ? fs->list(fs, path, &names, err) : err_set(err, ERR_LIMIT, "%.*s: folders are nested too deeply", STR_ARG(path));
+    bool ok = depth < DEPTH_MAX
+                  ? fs->list(fs, path, &names, err)
+                  : err_set(err, ERR_LIMIT, "%.*s: folders are nested too deeply", STR_ARG(path));
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        ok = walk(r, path_set(&below, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1, visit, out, err);
+        ok = walk(r, path_set(&below, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1, visit,
+                  out, err);
     path_deinit(&below);
     buf_deinit(&names);
     return ok;
@@ -69,15 +83,18 @@ static bool walk_all(struct reloader *r, visit_file *visit, struct buf *out, str
     return ok;
 }
 
-static bool add_look(struct reloader *r, struct str path, const struct fs_stat *st, struct buf *out, struct err *err)
+static bool add_look(struct reloader *r, struct str path, const struct fs_stat *st, struct buf *out,
+                     struct err *err)
 {
     (void)r;
     (void)err;
-    buf_printf(out, "%.*s %llu %lld\n", STR_ARG(path), (unsigned long long)st->size_bytes, (long long)st->mtime_ms);
+    buf_printf(out, "%.*s %llu %lld\n", STR_ARG(path), (unsigned long long)st->size_bytes,
+               (long long)st->mtime_ms);
     return true;
 }
 
-static bool add_content(struct reloader *r, struct str path, const struct fs_stat *st, struct buf *out, struct err *err)
+static bool add_content(struct reloader *r, struct str path, const struct fs_stat *st,
+                        struct buf *out, struct err *err)
 {
     struct buf text = { 0 };
     (void)st;
@@ -96,7 +113,8 @@ static bool write_output(struct reloader *r, struct err *err)
         return true;
     bool ok = fs_read_file(r->o.fs, r->o.config_file, FILE_BYTES_MAX, &text, err) &&
               (!str_starts(buf_view(&text), STR("\x1f\x8b")) ||
-               err_set(err, ERR_INVALID, "%.*s is compressed, which is not supported", STR_ARG(r->o.config_file))) &&
+               err_set(err, ERR_INVALID, "%.*s is compressed, which is not supported",
+                       STR_ARG(r->o.config_file))) &&
               objstore_expand(buf_view(&text), env_get, &out, err) &&
               fs_replace_file(r->o.fs, r->o.output_file, buf_view(&out), err);
     buf_deinit(&text);
@@ -112,8 +130,9 @@ static bool has_name(struct fs *fs, struct str pid, struct str name)
     struct buf comm = { 0 };
     struct err ignored;
     /* The kernel keeps 15 bytes of a name. */
-    bool same = fs_read_file(fs, path_set(&path, "/proc/%.*s/comm", STR_ARG(pid)), 64, &comm, &ignored) &&
-                str_eq(str_trim(buf_view(&comm)), str_sub(name, 0, name.n < 15 ? name.n : 15));
+    bool same =
+        fs_read_file(fs, path_set(&path, "/proc/%.*s/comm", STR_ARG(pid)), 64, &comm, &ignored) &&
+        str_eq(str_trim(buf_view(&comm)), str_sub(name, 0, name.n < 15 ? name.n : 15));
     path_deinit(&path);
     buf_deinit(&comm);
     return same;
@@ -133,8 +152,10 @@ static bool signal_process(struct reloader *r, struct err *err)
             pid = n;
     buf_deinit(&names);
     if (!pid)
-        return err_set(err, ERR_NOT_FOUND, "failed to find process matching \"%.*s\"", STR_ARG(r->o.process_name));
-    return kill((pid_t)pid, SIGHUP) == 0 || err_errno(err, errno, "signal process %llu", (unsigned long long)pid);
+        return err_set(err, ERR_NOT_FOUND, "failed to find process matching \"%.*s\"",
+                       STR_ARG(r->o.process_name));
+    return kill((pid_t)pid, SIGHUP) == 0 ||
+           err_errno(err, errno, "signal process %llu", (unsigned long long)pid);
 }
 
 static bool tell(struct reloader *r)
@@ -145,7 +166,8 @@ static bool tell(struct reloader *r)
     gauge_set(&r->stats.ok, ok);
     if (ok) {
         gauge_set(&r->stats.at, (double)clock_wall_ms() / 1000);
-        log_info("Reload triggered", LOG_STR("cfg_in", r->o.config_file), LOG_STR("cfg_out", r->o.output_file));
+        log_info("Reload triggered", LOG_STR("cfg_in", r->o.config_file),
+                 LOG_STR("cfg_out", r->o.output_file));
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&r->stats.failures, 1);
         log_error("Failed to trigger reload. Retrying.", LOG_ERR(&err));
@@ -181,7 +203,8 @@ void reloader_run(void *reloader)
     while (http_blocking_pause(r->o.line, pause, r->o.stop)) {
         struct buf looks = { 0 };
         struct err ignored; /* apply() tells it */
-        bool same = walk_all(r, add_look, &looks, &ignored) && str_eq(buf_view(&looks), buf_view(&r->looks));
+        bool same = walk_all(r, add_look, &looks, &ignored) &&
+                    str_eq(buf_view(&looks), buf_view(&r->looks));
         pause = LOOK_EVERY_MS;
         since += pause;
         if (!same || since >= r->o.watch_ms) {

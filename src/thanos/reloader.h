@@ -22,7 +22,8 @@ struct reloader_options {
     struct metric_registry *registry;
 };
 struct reloader;
-struct reloader *reloader_new(struct arena *a, const struct reloader_options *o); /* NULL: there is nothing to watch */
-void reloader_run(void *reloader); /* until *stop */
+struct reloader *reloader_new(
+    struct arena *a, const struct reloader_options *o); /* NULL: there is nothing to watch */
+void reloader_run(void *reloader);                      /* until *stop */
 
 #endif

@@ -76,7 +76,8 @@ static void handle(void *arg, struct http_exchange *x)
         answer_metrics(p, x);
     } else if (asks_ready || str_eq(path, STR("/-/healthy"))) {
         const bool ok = !asks_ready || atomic_load(&p->ready);
-        http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"), ok ? STR("OK") : STR("NOT OK"));
+        http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
+                           ok ? STR("OK") : STR("NOT OK"));
     } else if (p->web) {
         web_access_serve(p->web, x);
         return;
@@ -102,12 +103,17 @@ bool role_process_open(struct role_process *p, struct err *err)
     if (!p->access)
         return err_wrap(err, "--http.config");
     const struct http_listener listener = { .address = o->http_address, .fd = -1 };
-    const struct http_server_config config = { .listeners = &listener, .listeners_count = 1, .hooks = web_access_hooks(p->access),
-                                               .handle = handle, .arg = p, .vital = is_vital };
+    const struct http_server_config config = { .listeners = &listener,
+                                               .listeners_count = 1,
+                                               .hooks = web_access_hooks(p->access),
+                                               .handle = handle,
+                                               .arg = p,
+                                               .vital = is_vital };
     p->server = http_server_new(&config, err);
     if (!p->server || !http_server_start(p->server, err))
         return false;
-    log_info("listening for requests and metrics", LOG_CSTR("service", "http/server"), LOG_STR("address", http_server_address(p->server, 0)));
+    log_info("listening for requests and metrics", LOG_CSTR("service", "http/server"),
+             LOG_STR("address", http_server_address(p->server, 0)));
     return true;
 }
 
@@ -146,18 +152,27 @@ void role_process_close(struct role_process *p)
     metric_registry_free(p->registry);
 }
 
-void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags, struct str prefix, bool no_cors,
-                   const struct str_list *features)
+void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags,
+                   struct str prefix, bool no_cors, const struct str_list *features)
 {
     const struct str_list names = role_split_lists(p->arena, features);
-    w->api = (struct api_v1){ .registry = p->registry, .run = api_queries_run, .run_arg = &w->queries, .no_cors = no_cors,
-                              .version = STR(VERSION_OF_PROMETHEUS), .started = clock_wall(), .features_json = STR("{}") };
+    w->api = (struct api_v1){ .registry = p->registry,
+                              .run = api_queries_run,
+                              .run_arg = &w->queries,
+                              .no_cors = no_cors,
+                              .version = STR(VERSION_OF_PROMETHEUS),
+                              .started = clock_wall(),
+                              .features_json = STR("{}") };
     for (size_t i = 0; i < names.n; i++)
         w->api.features |= promql_feature(names.v[i]);
     w->api.flags = flag_values(p->arena, flags, p->options, &w->api.flags_count);
     w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, p->registry);
-    w->door = (struct web){ .v1 = &w->api, .control = &w->control, .get_limit = INT32_MAX, .registry = p->registry,
-                            .version = STR(TOCSIN_VERSION), .prefix = web_prefix(p->arena, prefix) };
+    w->door = (struct web){ .v1 = &w->api,
+                            .control = &w->control,
+                            .get_limit = INT32_MAX,
+                            .registry = p->registry,
+                            .version = STR(TOCSIN_VERSION),
+                            .prefix = web_prefix(p->arena, prefix) };
     metric_stats_init(web_metrics, web_metrics_count, &w->door.stats);
     web_open(&w->door);
     p->web = &w->door;
@@ -173,7 +188,8 @@ static const struct bind client_fields[] = {
     BIND_INLINE(struct role_client, http, &http_client_config_inline_bind),
     BIND_TREE(struct role_client, transport, "transport_config", "Accepted for compatibility."),
 };
-const struct bind_type role_client_bind = BIND_TYPE("clientconfig.HTTPClientConfig", struct role_client, client_fields);
+const struct bind_type role_client_bind =
+    BIND_TYPE("clientconfig.HTTPClientConfig", struct role_client, client_fields);
 
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
 {
@@ -189,7 +205,8 @@ struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
     return (struct str_list){ v, n };
 }
 
-bool role_text(struct arena *a, const char *flag, struct str text, struct str file, struct str *out, struct err *err)
+bool role_text(struct arena *a, const char *flag, struct str text, struct str file, struct str *out,
+               struct err *err)
 {
     struct buf b = { 0 };
     if (text.n && file.n)
@@ -200,10 +217,12 @@ bool role_text(struct arena *a, const char *flag, struct str text, struct str fi
     return ok || err_wrap(err, "--%s-file", flag);
 }
 
-bool role_text_expanded(struct arena *a, const char *flag, struct str text, struct str file, struct str *out, struct err *err)
+bool role_text_expanded(struct arena *a, const char *flag, struct str text, struct str file,
+                        struct str *out, struct err *err)
 {
     struct buf b = { 0 };
-    bool ok = role_text(a, flag, text, file, out, err) && (objstore_expand(*out, env_get, &b, err) || err_wrap(err, "--%s", flag));
+    bool ok = role_text(a, flag, text, file, out, err) &&
+              (objstore_expand(*out, env_get, &b, err) || err_wrap(err, "--%s", flag));
     *out = arena_str_take(a, &b);
     return ok;
 }
@@ -221,7 +240,9 @@ bool role_time(const char *flag, struct str text, int64_t *t, bool *moves, struc
         return true;
     }
     if (!duration_parse(back ? str_from(text, 1) : text, &ms, &ignored))
-        return err_set(err, ERR_INVALID, "--%s: \"%.*s\" is neither a time (RFC 3339) nor a duration", flag, STR_ARG(text));
+        return err_set(err, ERR_INVALID,
+                       "--%s: \"%.*s\" is neither a time (RFC 3339) nor a duration", flag,
+                       STR_ARG(text));
     *t = back ? -ms : ms;
     return true;
 }

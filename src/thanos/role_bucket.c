@@ -7,16 +7,20 @@
 #include "model/relabel_config.h"
 #include "objstore/objstore_config.h"
 
-bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o, struct metric_registry *registry, const char *name,
-                      int concurrency, struct err *err)
+bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o,
+                      struct metric_registry *registry, const char *name, int concurrency,
+                      struct err *err)
 {
     struct arena arena;
     struct str text;
     arena_init(&arena, ARENA_NO_LIMIT);
     bool ok = role_text(&arena, "objstore.config", o->config, o->config_file, &text, err);
-    b->concurrency = concurrency < 1 ? 1 : concurrency > PARALLEL_THREADS_MAX ? PARALLEL_THREADS_MAX : concurrency;
+    b->concurrency = concurrency < 1                      ? 1
+                     : concurrency > PARALLEL_THREADS_MAX ? PARALLEL_THREADS_MAX
+                                                          : concurrency;
     if (ok && text.n == 0)
-        ok = err_set(err, ERR_INVALID, "either --objstore.config or --objstore.config-file is needed");
+        ok = err_set(err, ERR_INVALID,
+                     "either --objstore.config or --objstore.config-file is needed");
     if (ok)
         b->objstore = objstore_open(text, env_get, fs_posix(), STR("tocsin/" TOCSIN_VERSION), err);
     if (b->objstore) {
@@ -38,7 +42,8 @@ void role_bucket_close(struct role_bucket *b)
 void role_bucket_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job)
 {
     const struct role_bucket *b = arg;
-    parallel_run("bucket", n / 4 < (size_t)b->concurrency ? n / 4 : (size_t)b->concurrency, n, one, job); /* a few are not worth a thread */
+    parallel_run("bucket", n / 4 < (size_t)b->concurrency ? n / 4 : (size_t)b->concurrency, n, one,
+                 job); /* a few are not worth a thread */
 }
 
 void role_workers(void *arg, size_t n, void (*one)(void *job, size_t i), void *job)
@@ -56,7 +61,8 @@ struct selector_list {
 static const struct bind selector_fields[] = {
     BIND_RELABEL(struct selector_list, rules, "rules", "Rules."),
 };
-static const struct bind_type selector_bind = BIND_TYPE("selector", struct selector_list, selector_fields);
+static const struct bind_type selector_bind =
+    BIND_TYPE("selector", struct selector_list, selector_fields);
 
 bool role_selector_read(struct role_selector *s, struct str text, struct str file, struct err *err)
 {
@@ -68,11 +74,16 @@ bool role_selector_read(struct role_selector *s, struct str text, struct str fil
     bool ok = yaml_parse(&s->doc, yaml, err);
     if (ok && s->doc.root) {
         /* The text is a list; tables read objects. */
-        const struct yaml_node key = { .kind = YAML_STRING, .line = 1, .column = 1, .text = STR("rules") };
+        const struct yaml_node key = {
+            .kind = YAML_STRING, .line = 1, .column = 1, .text = STR("rules")
+        };
         const struct yaml_pair pair = { .key = &key, .value = s->doc.root };
-        const struct yaml_node root = { .kind = YAML_MAPPING, .line = 1, .column = 1, .n = 1, .pairs = &pair };
+        const struct yaml_node root = {
+            .kind = YAML_MAPPING, .line = 1, .column = 1, .n = 1, .pairs = &pair
+        };
         struct binding b = { .arena = &s->arena, .ignores_unknown = true };
-        ok = bind_document(&b, &selector_bind, &root, &list, err) && relabel_rules_finish(list.rules, list.rules_count, NAMES_UTF8, err);
+        ok = bind_document(&b, &selector_bind, &root, &list, err) &&
+             relabel_rules_finish(list.rules, list.rules_count, NAMES_UTF8, err);
     }
     s->rules = list.rules;
     s->count = list.rules_count;

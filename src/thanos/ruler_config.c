@@ -12,40 +12,55 @@
 /* ---- reading ---- */
 
 static const struct bind files_fields[] = {
-    BIND_STRS(struct ruler_files, files, "files", "Files of addresses; the last part of a path may be a pattern."),
-    BIND_SCALAR(struct ruler_files, refresh_ms, "refresh_interval", "How often they are read again.", &duration_scalar, .fallback = "5m"),
+    BIND_STRS(struct ruler_files, files, "files",
+              "Files of addresses; the last part of a path may be a pattern."),
+    BIND_SCALAR(struct ruler_files, refresh_ms, "refresh_interval",
+                "How often they are read again.", &duration_scalar, .fallback = "5m"),
 };
-static const struct bind_type files_bind = BIND_TYPE("clientconfig.HTTPFileSDConfig", struct ruler_files, files_fields);
+static const struct bind_type files_bind =
+    BIND_TYPE("clientconfig.HTTPFileSDConfig", struct ruler_files, files_fields);
 
-#define PEERS_ROWS                                                                                                                  \
-    BIND_TREE(struct ruler_peers, http, "http_config", "How they are reached: credentials, TLS, a proxy.", .go_type = "clientconfig.HTTPClientConfig"), \
-    BIND_STRS(struct ruler_peers, addresses, "static_configs", "Addresses."),                                                       \
-    BIND_LIST(struct ruler_peers, files, "file_sd_configs", "Files of addresses.", &files_bind, .go_type = "[]clientconfig.HTTPFileSDConfig"), \
-    BIND_STR(struct ruler_peers, scheme, "scheme", "http or https.", .fallback = "http"),                                            \
-    BIND_STR(struct ruler_peers, path_prefix, "path_prefix", "Before the path of the API.")
+#define PEERS_ROWS                                                                                 \
+    BIND_TREE(struct ruler_peers, http, "http_config",                                             \
+              "How they are reached: credentials, TLS, a proxy.",                                  \
+              .go_type = "clientconfig.HTTPClientConfig"),                                         \
+        BIND_STRS(struct ruler_peers, addresses, "static_configs", "Addresses."),                  \
+        BIND_LIST(struct ruler_peers, files, "file_sd_configs", "Files of addresses.",             \
+                  &files_bind, .go_type = "[]clientconfig.HTTPFileSDConfig"),                      \
+        BIND_STR(struct ruler_peers, scheme, "scheme", "http or https.", .fallback = "http"),      \
+        BIND_STR(struct ruler_peers, path_prefix, "path_prefix", "Before the path of the API.")
 
 static const struct bind grpc_fields[] = {
     BIND_STRS(struct ruler_grpc, addresses, "endpoint_addresses", "Addresses."),
 };
-static const struct bind_type grpc_bind = BIND_TYPE("clientconfig.GRPCConfig", struct ruler_grpc, grpc_fields);
+static const struct bind_type grpc_bind =
+    BIND_TYPE("clientconfig.GRPCConfig", struct ruler_grpc, grpc_fields);
 static const struct bind querier_fields[] = {
-    PEERS_ROWS, BIND_OBJECT(struct ruler_peers, grpc, "grpc_config", "Queriers that are asked by gRPC.", &grpc_bind),
+    PEERS_ROWS,
+    BIND_OBJECT(struct ruler_peers, grpc, "grpc_config", "Queriers that are asked by gRPC.",
+                &grpc_bind),
 };
-static const struct bind_type querier_bind = BIND_TYPE("clientconfig.Config", struct ruler_peers, querier_fields);
+static const struct bind_type querier_bind =
+    BIND_TYPE("clientconfig.Config", struct ruler_peers, querier_fields);
 static const struct bind alertmanager_fields[] = {
-    PEERS_ROWS, BIND_SCALAR(struct ruler_peers, timeout_ms, "timeout", "Of a request.", &duration_scalar, .fallback = "10s"),
+    PEERS_ROWS,
+    BIND_SCALAR(struct ruler_peers, timeout_ms, "timeout", "Of a request.", &duration_scalar,
+                .fallback = "10s"),
     BIND_STR(struct ruler_peers, api_version, "api_version", "v2.", .fallback = "v2"),
 };
-static const struct bind_type alertmanager_bind = BIND_TYPE("alert.AlertmanagerConfig", struct ruler_peers, alertmanager_fields);
+static const struct bind_type alertmanager_bind =
+    BIND_TYPE("alert.AlertmanagerConfig", struct ruler_peers, alertmanager_fields);
 
-static bool read_list(struct arena *a, const struct bind_type *type, const struct yaml_node *list, struct ruler_peers_list *out, struct err *err)
+static bool read_list(struct arena *a, const struct bind_type *type, const struct yaml_node *list,
+                      struct ruler_peers_list *out, struct err *err)
 {
     struct binding b = { .arena = a };
     *out = (struct ruler_peers_list){ 0 };
     if (!list || bind_is_null(list))
         return true;
     if (list->kind != YAML_SEQUENCE)
-        return err_set_at(err, ERR_INVALID, list->line, 0, "line %u: a list is expected", list->line);
+        return err_set_at(err, ERR_INVALID, list->line, 0, "line %u: a list is expected",
+                          list->line);
     out->v = arena_alloc_array(a, list->n, sizeof *out->v);
     for (; out->n < list->n; out->n++)
         if (!bind_document(&b, type, list->items[out->n], &out->v[out->n], err))
@@ -53,72 +68,91 @@ static bool read_list(struct arena *a, const struct bind_type *type, const struc
     return true;
 }
 
-bool ruler_queriers_read(struct arena *a, struct yaml_doc *doc, struct str yaml, struct ruler_peers_list *out, struct err *err)
+bool ruler_queriers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
+                         struct ruler_peers_list *out, struct err *err)
 {
     return yaml_parse(doc, yaml, err) && read_list(a, &querier_bind, doc->root, out, err);
 }
 
-bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str yaml, struct ruler_peers_list *out, struct err *err)
+bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
+                              struct ruler_peers_list *out, struct err *err)
 {
     if (!yaml_parse(doc, yaml, err))
         return false;
     const struct yaml_node *root = doc->root;
     if (root && !bind_is_null(root) && root->kind != YAML_MAPPING)
-        return err_set_at(err, ERR_INVALID, root->line, 0, "line %u: a section `alertmanagers` is expected", root->line);
+        return err_set_at(err, ERR_INVALID, root->line, 0,
+                          "line %u: a section `alertmanagers` is expected", root->line);
     for (size_t i = 0; root && i < root->n; i++)
         if (!str_eq(root->pairs[i].key->text, STR("alertmanagers")))
-            return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0, "line %u: field %.*s not found in type alert.AlertingConfig",
+            return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0,
+                              "line %u: field %.*s not found in type alert.AlertingConfig",
                               root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
     if (!read_list(a, &alertmanager_bind, yaml_get(root, STR("alertmanagers")), out, err))
         return false;
     for (size_t i = 0; i < out->n; i++)
         if (!str_eq(out->v[i].api_version, STR("v2")))
-            return err_set(err, ERR_INVALID, "api_version %.*s: Alertmanager has only v2", STR_ARG(out->v[i].api_version));
+            return err_set(err, ERR_INVALID, "api_version %.*s: Alertmanager has only v2",
+                           STR_ARG(out->v[i].api_version));
     return true;
 }
 
-static void take_url(struct arena *a, const struct http_url *u, struct str scheme, struct str host, struct ruler_peers *out)
+static void take_url(struct arena *a, const struct http_url *u, struct str scheme, struct str host,
+                     struct ruler_peers *out)
 {
     struct str *address = ARENA_NEW(a, struct str);
     *address = host;
-    *out = (struct ruler_peers){ .addresses = { address, 1 }, .scheme = scheme, .path_prefix = u->path, .user = u->user, .password = u->password };
+    *out = (struct ruler_peers){ .addresses = { address, 1 },
+                                 .scheme = scheme,
+                                 .path_prefix = u->path,
+                                 .user = u->user,
+                                 .password = u->password };
 }
 
-bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers *out, struct err *err)
+bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers *out,
+                         struct err *err)
 {
     struct http_url u;
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "--query: an address is empty");
-    struct str url = str_contains(address, STR("://")) ? address : arena_printf(a, "http://%.*s", STR_ARG(address));
+    struct str url = str_contains(address, STR("://"))
+                         ? address
+                         : arena_printf(a, "http://%.*s", STR_ARG(address));
     if (!http_url_parse(a, url, &u, err))
         return err_wrap(err, "--query");
     if (!str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https")))
-        return err_set(err, ERR_INVALID, "--query: \"%.*s\" is not supported scheme for address \"%.*s\"", STR_ARG(u.scheme), STR_ARG(address));
+        return err_set(err, ERR_INVALID,
+                       "--query: \"%.*s\" is not supported scheme for address \"%.*s\"",
+                       STR_ARG(u.scheme), STR_ARG(address));
     take_url(a, &u, u.scheme, u.host, out);
     return true;
 }
 
-bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_ms, struct ruler_peers *out, struct err *err)
+bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_ms,
+                              struct ruler_peers *out, struct err *err)
 {
     struct http_url u;
     if (!http_url_parse(a, url, &u, err))
         return err_wrap(err, "--alertmanagers.url");
     if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "alertmanagers.url contains empty %s", u.scheme.n ? "host" : "scheme");
+        return err_set(err, ERR_INVALID, "alertmanagers.url contains empty %s",
+                       u.scheme.n ? "host" : "scheme");
     size_t plus = str_find_byte(u.scheme, '+');
     struct str scheme = u.scheme, host = u.host;
     if (plus != STR_NPOS) {
         struct str how = str_sub(u.scheme, 0, plus + 1);
         bool bare = str_eq(how, STR("dns+")) && http_url_port(&u).n == 0;
         scheme = str_from(u.scheme, plus + 1);
-        host = arena_printf(a, "%.*s%.*s%s", STR_ARG(how), STR_ARG(u.host), bare ? ":" ALERTMANAGER_PORT : "");
+        host = arena_printf(a, "%.*s%.*s%s", STR_ARG(how), STR_ARG(u.host),
+                            bare ? ":" ALERTMANAGER_PORT : "");
     }
     take_url(a, &u, scheme, host, out);
     out->timeout_ms = timeout_ms;
     return true;
 }
 
-bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct labels *out, struct err *err)
+bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct labels *out,
+                        struct err *err)
 {
     struct label *v = arena_alloc_array(a, flags->n, sizeof *v);
     for (size_t i = 0; i < flags->n; i++) {
@@ -126,14 +160,18 @@ bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct la
         size_t equals = str_find_byte(flag, '=');
         struct buf value = { 0 };
         if (equals == STR_NPOS)
-            return err_set(err, ERR_INVALID, "parse labels: unrecognized label \"%.*s\"", STR_ARG(flag));
+            return err_set(err, ERR_INVALID, "parse labels: unrecognized label \"%.*s\"",
+                           STR_ARG(flag));
         v[i].name = str_sub(flag, 0, equals);
         if (!label_name_is_utf8(v[i].name))
-            return err_set(err, ERR_INVALID, "parse labels: unsupported format for label %.*s", STR_ARG(flag));
+            return err_set(err, ERR_INVALID, "parse labels: unsupported format for label %.*s",
+                           STR_ARG(flag));
         bool ok = go_unquote(&value, str_from(flag, equals + 1), true);
         v[i].value = arena_str_take(a, &value);
         if (!ok)
-            return err_set(err, ERR_INVALID, "parse labels: unquote label value: invalid syntax: %.*s (it has to be in quotes: %.*s=\"...\")",
+            return err_set(err, ERR_INVALID,
+                           "parse labels: unquote label value: invalid syntax: %.*s (it has to be "
+                           "in quotes: %.*s=\"...\")",
                            STR_ARG(flag), STR_ARG(v[i].name));
     }
     *out = labels_normalize(v, flags->n);
@@ -143,11 +181,15 @@ bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct la
 bool ruler_template_split(struct str text, struct str *before, struct str *after, struct err *err)
 {
     size_t open = str_find(text, STR("{{")), close = str_find(text, STR("}}"));
-    bool ok = open != STR_NPOS && close != STR_NPOS && open < close && str_eq(str_trim(str_sub(text, open + 2, close - open - 2)), STR(".Expr"));
+    bool ok = open != STR_NPOS && close != STR_NPOS && open < close &&
+              str_eq(str_trim(str_sub(text, open + 2, close - open - 2)), STR(".Expr"));
     *before = str_sub(text, 0, open);
     *after = str_from(text, ok ? close + 2 : text.n);
     return (ok && !str_contains(*after, STR("{{"))) ||
-           err_set(err, ERR_INVALID, "--alert.query-template: {{.Expr}} is expected, once, and nothing else in braces: %.*s", STR_ARG(text));
+           err_set(err, ERR_INVALID,
+                   "--alert.query-template: {{.Expr}} is expected, once, and nothing else in "
+                   "braces: %.*s",
+                   STR_ARG(text));
 }
 
 /* ---- writing ---- */
@@ -272,7 +314,8 @@ static void write_name(struct yaml_emitter *e, struct str address)
     if (colon != STR_NPOS) {
         int64_t port;
         key(e, "port");
-        yaml_emit_i64(e, num_parse_i64(str_from(name, colon + 1), 10, &port) ? port : 0); /* 0 is refused */
+        yaml_emit_i64(
+            e, num_parse_i64(str_from(name, colon + 1), 10, &port) ? port : 0); /* 0 is refused */
     }
     yaml_emit_map_end(e);
 }

@@ -36,43 +36,78 @@ struct sidecar_options {
     int64_t reload_watch_ns, reload_retry_ns;
 };
 
-#define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct sidecar_options, kind, field, name, fallback, help, __VA_ARGS__)
+#define F(kind, field, name, fallback, help, ...)                                                  \
+    ROLE_FLAG(struct sidecar_options, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
     FLAGS_HEADING("Prometheus"),
-    F(STR, url, "prometheus.url", "http://localhost:9090", "Base URL of the Prometheus server that this sidecar accompanies.", .placeholder = "URL"),
-    F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s", "How often to fetch the external labels from Prometheus. The request also serves as a health check."),
-    F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s", "Deadline for fetching the external labels."),
-    F(STR, client_file, "prometheus.http-client-file", "", "YAML file with the credentials, TLS and proxy settings for requests to Prometheus.", .placeholder = "FILE"),
-    F(STR, client, "prometheus.http-client", "", "Inline form of --prometheus.http-client-file.", .placeholder = "YAML"),
-    F(STR, tsdb_path, "tsdb.path", "./data", "TSDB directory of Prometheus, from which blocks are uploaded.", .placeholder = "DIR"),
-    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Do not serve data from before this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+    F(STR, url, "prometheus.url", "http://localhost:9090",
+      "Base URL of the Prometheus server that this sidecar accompanies.", .placeholder = "URL"),
+    F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s",
+      "How often to fetch the external labels from Prometheus. The request also serves as a health "
+      "check."),
+    F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s",
+      "Deadline for fetching the external labels."),
+    F(STR, client_file, "prometheus.http-client-file", "",
+      "YAML file with the credentials, TLS and proxy settings for requests to Prometheus.",
+      .placeholder = "FILE"),
+    F(STR, client, "prometheus.http-client", "", "Inline form of --prometheus.http-client-file.",
+      .placeholder = "YAML"),
+    F(STR, tsdb_path, "tsdb.path", "./data",
+      "TSDB directory of Prometheus, from which blocks are uploaded.", .placeholder = "DIR"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z",
+      "Do not serve data from before this time. Give an RFC 3339 timestamp or an offset from now, "
+      "such as -1d.",
+      .placeholder = "TIME"),
 
     FLAGS_HEADING("Reloading Prometheus"),
-    F(STR, reload_config, "reloader.config-file", "", "Reload Prometheus when this file changes.", .placeholder = "FILE"),
-    F(STR, reload_output, "reloader.config-envsubst-file", "", "Write a copy of --reloader.config-file here, with each $(NAME) replaced by that environment variable. Prometheus should load the copy.", .placeholder = "FILE"),
-    F(STRS, reload_rules, "reloader.rule-dir", NULL, "Reload Prometheus when a file in this directory changes. Repeatable.", .placeholder = "DIR"),
-    F(GO_DURATION, reload_watch_ns, "reloader.watch-interval", "3m", "How often to check the files in case a change notification was missed."),
-    F(GO_DURATION, reload_retry_ns, "reloader.retry-interval", "5s", "How long to wait before retrying a failed reload."),
-    F(ENUM, reload_method, "reloader.method", "http", "How to trigger a reload: \"http\" posts to /-/reload and \"signal\" sends SIGHUP.", .choices = "http,signal"),
-    F(STR, reload_process, "reloader.process-name", "prometheus", "Name of the process that receives SIGHUP with --reloader.method=signal."),
+    F(STR, reload_config, "reloader.config-file", "", "Reload Prometheus when this file changes.",
+      .placeholder = "FILE"),
+    F(STR, reload_output, "reloader.config-envsubst-file", "",
+      "Write a copy of --reloader.config-file here, with each $(NAME) replaced by that environment "
+      "variable. Prometheus should load the copy.",
+      .placeholder = "FILE"),
+    F(STRS, reload_rules, "reloader.rule-dir", NULL,
+      "Reload Prometheus when a file in this directory changes. Repeatable.", .placeholder = "DIR"),
+    F(GO_DURATION, reload_watch_ns, "reloader.watch-interval", "3m",
+      "How often to check the files in case a change notification was missed."),
+    F(GO_DURATION, reload_retry_ns, "reloader.retry-interval", "5s",
+      "How long to wait before retrying a failed reload."),
+    F(ENUM, reload_method, "reloader.method", "http",
+      "How to trigger a reload: \"http\" posts to /-/reload and \"signal\" sends SIGHUP.",
+      .choices = "http,signal"),
+    F(STR, reload_process, "reloader.process-name", "prometheus",
+      "Name of the process that receives SIGHUP with --reloader.method=signal."),
 
     ROLE_BUCKET_FLAGS(struct sidecar_options, bucket),
-    F(BOOL, upload_compacted, "shipper.upload-compacted", "false", "Also upload blocks that Prometheus has compacted, unless they overlap blocks in the bucket."),
-    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false", "Upload even though Prometheus has local compaction enabled and may merge a block before it is uploaded.", .hidden = true),
-    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false", "Continue with newer blocks when an upload fails.", .hidden = true),
-    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "Name of the file in the TSDB directory that lists the uploaded blocks."),
-    F(ENUM, hash_func, "hash-func", "", "Set to SHA256 to record a checksum of each uploaded file in meta.json.", .choices = ",SHA256"),
+    F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
+      "Also upload blocks that Prometheus has compacted, unless they overlap blocks in the "
+      "bucket."),
+    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false",
+      "Upload even though Prometheus has local compaction enabled and may merge a block before it "
+      "is uploaded.",
+      .hidden = true),
+    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false",
+      "Continue with newer blocks when an upload fails.", .hidden = true),
+    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json",
+      "Name of the file in the TSDB directory that lists the uploaded blocks."),
+    F(ENUM, hash_func, "hash-func", "",
+      "Set to SHA256 to record a checksum of each uploaded file in meta.json.",
+      .choices = ",SHA256"),
 
     ROLE_GRPC_FLAGS(struct sidecar_options, grpc),
 
     ROLE_FLAGS(struct sidecar_options, common),
 
     /* The help lists inactive flags under a heading of their own. */
-    F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m", "The sidecar waits for Prometheus indefinitely.", .inactive = true),
+    F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m",
+      "The sidecar waits for Prometheus indefinitely.", .inactive = true),
     F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
-    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.", .inactive = true),
-    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false", "A corrupt block is always logged and skipped.", .hidden = true, .inactive = true),
-    F(I64, upload_concurrency, "shipper.upload-concurrency", "0", "Large files are always uploaded in parallel parts.", .inactive = true),
+    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.",
+      .inactive = true),
+    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false",
+      "A corrupt block is always logged and skipped.", .hidden = true, .inactive = true),
+    F(I64, upload_concurrency, "shipper.upload-concurrency", "0",
+      "Large files are always uploaded in parallel parts.", .inactive = true),
 };
 static const struct command command = {
     .flags = flags,
@@ -84,7 +119,8 @@ struct sidecar_stats {
     struct gauge up, heard;
 };
 static const struct metric_desc descs[] = {
-    METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up", "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
+    METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up",
+           "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
     METRIC(GAUGE, struct sidecar_stats, heard, "thanos_sidecar_last_heartbeat_success_time_seconds",
            "Unix time at which Prometheus last responded to the sidecar's health check."),
 };
@@ -106,12 +142,12 @@ struct sidecar {
     struct sidecar_stats stats;
     int64_t mint_given;
     bool mint_moves;
-    struct lock lock; /* guards what follows. Rank: 10 */
+    struct lock lock;     /* guards what follows. Rank: 10 */
     struct labels labels; /* labels_dup() */
     int64_t mint;
     _Atomic bool stop, serving;
     bool flags_fit, told; /* the watcher's */
-    struct err failed; /* what was logged last */
+    struct err failed;    /* what was logged last */
 };
 
 /* ---- StoreAPI ---- */
@@ -131,8 +167,8 @@ static struct labels copy_identity(struct sidecar *s, struct arena *a, int64_t *
     return ls;
 }
 
-static bool open_parts(void *arg, struct arena *a, const struct store_request *q, struct store_part **v, size_t *n, struct strs *warnings,
-                       struct err *err)
+static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
+                       struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
 {
     struct sidecar *s = arg;
     const wall_ms mint = min_time(s);
@@ -152,12 +188,22 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
     struct store_span *span = ARENA_NEW(a, struct store_span);
     span->labels = copy_identity(s, a, &span->mint);
     span->maxt = INT64_MAX;
-    *out = (struct store_info){ .component = STR("sidecar"), .spans = span, .spans_count = 1, .mint = span->mint, .maxt = span->maxt,
-                                .has_store = true, .strips_replicas = true, .has_rules = true, .has_metadata = true, .has_targets = true,
-                                .has_exemplars = true, .has_status = true };
+    *out = (struct store_info){ .component = STR("sidecar"),
+                                .spans = span,
+                                .spans_count = 1,
+                                .mint = span->mint,
+                                .maxt = span->maxt,
+                                .has_store = true,
+                                .strips_replicas = true,
+                                .has_rules = true,
+                                .has_metadata = true,
+                                .has_targets = true,
+                                .has_exemplars = true,
+                                .has_status = true };
 }
 
-static bool ask(void *arg, struct arena *a, struct str path, struct str *data, struct labels *external, struct err *err)
+static bool ask(void *arg, struct arena *a, struct str path, struct str *data,
+                struct labels *external, struct err *err)
 {
     struct sidecar *s = arg;
     *external = copy_identity(s, a, NULL);
@@ -169,7 +215,9 @@ static void serve(void *arg)
 {
     struct sidecar *s = arg;
     struct err err;
-    const struct store_source source = { .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true };
+    const struct store_source source = {
+        .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true
+    };
     if (s->server || atomic_load(&s->stop))
         return;
     s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
@@ -188,20 +236,28 @@ static void serve(void *arg)
 /* Blocks that Prometheus compacts before they are shipped would be missing in the bucket. */
 static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
 {
-    struct str delay, shortest, longest, own = arena_printf(a, "%.*s/%.*s", STR_ARG(s->o->tsdb_path), STR_ARG(s->o->meta_file));
+    struct str delay, shortest, longest,
+        own = arena_printf(a, "%.*s/%.*s", STR_ARG(s->o->tsdb_path), STR_ARG(s->o->meta_file));
     if (!prometheus_api_flag(s->api, a, STR("storage.tsdb.delay-compact-file.path"), &delay, err) ||
         !prometheus_api_flag(s->api, a, STR("storage.tsdb.min-block-duration"), &shortest, err) ||
         !prometheus_api_flag(s->api, a, STR("storage.tsdb.max-block-duration"), &longest, err))
         return false;
     if (delay.n && !str_eq(http_path_clean(a, delay), http_path_clean(a, own)))
-        return err_set(err, ERR_INVALID, "Prometheus is told --storage.tsdb.delay-compact-file.path=%.*s, but the list of uploads is %.*s",
+        return err_set(err, ERR_INVALID,
+                       "Prometheus is told --storage.tsdb.delay-compact-file.path=%.*s, but the "
+                       "list of uploads is %.*s",
                        STR_ARG(delay), STR_ARG(own));
     if (!delay.n && !str_eq(shortest, longest) && !s->o->ignore_block_size)
-        return err_set(err, ERR_INVALID,
-                       "Prometheus may compact blocks before they are uploaded: its maximum block duration is %.*s and its "
-                       "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value", STR_ARG(longest), STR_ARG(shortest));
+        return err_set(
+            err, ERR_INVALID,
+            "Prometheus may compact blocks before they are uploaded: its maximum block duration is "
+            "%.*s and its "
+            "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value",
+            STR_ARG(longest), STR_ARG(shortest));
     if (!str_eq(shortest, STR("2h")))
-        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned for such blocks", LOG_STR("block-time", shortest));
+        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned "
+                 "for such blocks",
+                 LOG_STR("block-time", shortest));
     return true;
 }
 
@@ -211,10 +267,13 @@ static bool ask_identity(struct sidecar *s, struct arena *a, struct err *err)
     int64_t mint;
     if (s->bucket.bucket && !s->flags_fit && !(s->flags_fit = check_flags(s, a, err)))
         return false;
-    if (!prometheus_api_lowest_time(s->api, &mint, err) || !prometheus_api_external_labels(s->api, a, &labels, err))
+    if (!prometheus_api_lowest_time(s->api, &mint, err) ||
+        !prometheus_api_external_labels(s->api, a, &labels, err))
         return false;
     if (labels.n == 0)
-        return err_set(err, ERR_INVALID, "no external labels are configured in Prometheus; they have to say whose samples these are");
+        return err_set(err, ERR_INVALID,
+                       "no external labels are configured in Prometheus; they have to say whose "
+                       "samples these are");
     lock_take(&s->lock);
     struct labels before = s->labels;
     bool same = labels_eq(before, labels);
@@ -225,7 +284,8 @@ static bool ask_identity(struct sidecar *s, struct arena *a, struct err *err)
     if (!same) {
         struct buf text = { 0 };
         labels_write_prometheus(&text, labels);
-        log_info("successfully loaded prometheus external labels", LOG_STR("external_labels", buf_view(&text)));
+        log_info("successfully loaded prometheus external labels",
+                 LOG_STR("external_labels", buf_view(&text)));
         buf_deinit(&text);
     }
     return true;
@@ -276,7 +336,8 @@ static int64_t folder_changed(const struct sidecar *s)
 static bool await_blocks(struct sidecar *s, int64_t changed, int64_t most_ms)
 {
     for (int64_t waited = 0; waited < most_ms; waited += GLANCE_EVERY_MS)
-        if (!http_blocking_pause(s->line, GLANCE_EVERY_MS, &s->stop) || folder_changed(s) != changed)
+        if (!http_blocking_pause(s->line, GLANCE_EVERY_MS, &s->stop) ||
+            folder_changed(s) != changed)
             break;
     return !atomic_load(&s->stop);
 }
@@ -293,7 +354,8 @@ static void upload(void *arg)
         struct labels labels = copy_identity(s, &a, NULL);
         known = labels.n > 0;
         changed = folder_changed(s);
-        if (known && !shipper_round(s->shipper, labels, clock_wall_ms(), &more, &err) && err.code != ERR_CANCELLED)
+        if (known && !shipper_round(s->shipper, labels, clock_wall_ms(), &more, &err) &&
+            err.code != ERR_CANCELLED)
             log_warn("shipping blocks failed; it is tried again", LOG_ERR(&err));
         arena_deinit(&a);
     } while (await_blocks(s, changed, more ? 0 : known ? SHIP_EVERY_MS : 1000));
@@ -306,8 +368,11 @@ static bool read_client(struct sidecar *s, struct err *err)
     const struct sidecar_options *o = s->o;
     struct str yaml;
     struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
-    bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file, &yaml, err) && yaml_parse(&s->client_doc, yaml, err) &&
-              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
+    bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file,
+                        &yaml, err) &&
+              yaml_parse(&s->client_doc, yaml, err) &&
+              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) &&
+              http_client_config_check(&b, &s->client.http, err) &&
               http_client_config_check_build(&s->client.http, err);
     return ok || err_wrap(err, "--prometheus.http-client");
 }
@@ -321,9 +386,16 @@ static bool open_bucket(struct sidecar *s, struct err *err)
     }
     if (!role_bucket_open(&s->bucket, &o->bucket, s->process.registry, "sidecar", 1, err))
         return false;
-    const struct shipper_options ship = { .fs = fs_posix(), .dir = o->tsdb_path, .file_name = o->meta_file, .bucket = s->bucket.bucket,
-                                          .source = STR("sidecar"), .staged = true, .compacted = o->upload_compacted, .go_on = o->go_on,
-                                          .hashes = o->hash_func.n > 0, .registry = s->process.registry };
+    const struct shipper_options ship = { .fs = fs_posix(),
+                                          .dir = o->tsdb_path,
+                                          .file_name = o->meta_file,
+                                          .bucket = s->bucket.bucket,
+                                          .source = STR("sidecar"),
+                                          .staged = true,
+                                          .compacted = o->upload_compacted,
+                                          .go_on = o->go_on,
+                                          .hashes = o->hash_func.n > 0,
+                                          .registry = s->process.registry };
     s->shipper = shipper_new(&ship);
     return true;
 }
@@ -331,20 +403,34 @@ static bool open_bucket(struct sidecar *s, struct err *err)
 static bool start(struct sidecar *s, struct err *err)
 {
     const struct sidecar_options *o = s->o;
-    if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) || !read_client(s, err) || !open_bucket(s, err))
+    if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) ||
+        !read_client(s, err) || !open_bucket(s, err))
         return false;
-    const struct prometheus_api_options api = { .line = s->line, .url = o->url, .http = &s->client.http, .timeout_ms = o->config_timeout_ns / 1000000,
+    const struct prometheus_api_options api = { .line = s->line,
+                                                .url = o->url,
+                                                .http = &s->client.http,
+                                                .timeout_ms = o->config_timeout_ns / 1000000,
                                                 .stop = &s->stop };
     s->api = prometheus_api_new(s->process.arena, &api);
     metric_registry_add(s->process.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     const struct reloader_options reload = {
-        .fs = fs_posix(), .config_file = o->reload_config, .output_file = o->reload_output, .rule_dirs = o->reload_rules,
-        .watch_ms = o->reload_watch_ns / 1000000, .retry_ms = o->reload_retry_ns / 1000000, .api = s->api, .line = s->line, .stop = &s->stop,
-        .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY, .registry = s->process.registry,
+        .fs = fs_posix(),
+        .config_file = o->reload_config,
+        .output_file = o->reload_output,
+        .rule_dirs = o->reload_rules,
+        .watch_ms = o->reload_watch_ns / 1000000,
+        .retry_ms = o->reload_retry_ns / 1000000,
+        .api = s->api,
+        .line = s->line,
+        .stop = &s->stop,
+        .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY,
+        .registry = s->process.registry,
     };
     s->reloader = reloader_new(s->process.arena, &reload);
-    return role_process_open(&s->process, err) && thread_start(&s->watcher, "prometheus", watch, s, err) &&
-           (!s->reloader || thread_start(&s->reloading, "reload", reloader_run, s->reloader, err)) &&
+    return role_process_open(&s->process, err) &&
+           thread_start(&s->watcher, "prometheus", watch, s, err) &&
+           (!s->reloader ||
+            thread_start(&s->reloading, "reload", reloader_run, s->reloader, err)) &&
            (!s->shipper || thread_start(&s->uploader, "ship", upload, s, err));
 }
 
@@ -386,10 +472,11 @@ static int run(const struct command_line *cl)
 
 const struct role sidecar_role = {
     .name = "sidecar",
-    .help = "Upload a Prometheus server's blocks and serve its data.\n\n"
-            "The sidecar runs next to Prometheus. It serves the data of that server over the "
-            "StoreAPI, copies finished blocks to a bucket, and can reload Prometheus when its files "
-            "change. It accepts the flags of \"thanos sidecar\".",
+    .help =
+        "Upload a Prometheus server's blocks and serve its data.\n\n"
+        "The sidecar runs next to Prometheus. It serves the data of that server over the "
+        "StoreAPI, copies finished blocks to a bucket, and can reload Prometheus when its files "
+        "change. It accepts the flags of \"thanos sidecar\".",
     .flags = &command,
     .options_bytes = sizeof(struct sidecar_options),
     .run = run,

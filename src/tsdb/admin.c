@@ -10,12 +10,14 @@
 
 static bool log_tombstones(struct head *h, const struct buf *record, struct err *err)
 {
-    static const struct wal_bounds none = { INT64_MAX, INT64_MIN }; /* tombstones are asked one by one */
+    static const struct wal_bounds none = { INT64_MAX,
+                                            INT64_MIN }; /* tombstones are asked one by one */
     struct wal_item item = { buf_view(record), WAL_PLAIN, &none };
     return !h->has_wal || record->n <= 1 || wal_log(&h->wal, &item, 1, err);
 }
 
-static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt, struct err *err)
+static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt,
+                        struct err *err)
 {
     struct arena a;
     struct buf record = { 0 };
@@ -47,8 +49,8 @@ static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint,
     return ok;
 }
 
-static bool delete_series(struct storage *st, const struct matchers *sets, size_t sets_count, int64_t mint, int64_t maxt,
-                 struct err *err)
+static bool delete_series(struct storage *st, const struct matchers *sets, size_t sets_count,
+                          int64_t mint, int64_t maxt, struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     bool ok = true, changed;
@@ -63,7 +65,8 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
     }
     block_list_release(&l);
     lock_give(&db->work);
-    return ok && tsdb_catch_up(db, err); /* or a restart would bring back what was said to be gone */
+    return ok &&
+           tsdb_catch_up(db, err); /* or a restart would bring back what was said to be gone */
 }
 
 /* ---- cleaning ---- */
@@ -136,7 +139,8 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
         } else if (str_eq(name, STR(NAME_META)) || str_eq(name, STR(NAME_TOMBSTONES))) {
             /* Replaced in place when series are deleted: the snapshot's stay as they are. */
             struct buf bytes = { 0 };
-            ok = fs_read_file(fs, src, TOMBSTONES_BYTES_MAX, &bytes, err) && fs_replace_file(fs, dst, buf_view(&bytes), err);
+            ok = fs_read_file(fs, src, TOMBSTONES_BYTES_MAX, &bytes, err) &&
+                 fs_replace_file(fs, dst, buf_view(&bytes), err);
             buf_deinit(&bytes);
         } else {
             ok = fs->link(fs, src, dst, err);
@@ -152,13 +156,15 @@ static bool snapshot_head(struct tsdb *db, wall_ms now, struct str dir, struct e
     bool written = false;
     if (head_is_empty(h))
         return true;
-    struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), time_load(&h->mint), time_load(&h->maxt) + 1);
+    struct block_meta meta =
+        block_meta_first(tsdb_new_ulid(db, now), time_load(&h->mint), time_load(&h->maxt) + 1);
     bool ok = head_write_block(h, dir, &meta, &written, err);
     block_meta_deinit(&meta);
     return ok;
 }
 
-static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf *name, struct err *err)
+static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf *name,
+                     struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct civil c;
@@ -167,8 +173,8 @@ static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
     lock_take(&db->work);
     civil_from_unix(now / 1000, 0, 0, &c);
-    buf_printf(name, "%04lld%02d%02dT%02d%02d%02dZ-%016llx", (long long)c.year, c.month, c.day, c.hour, c.minute, c.second,
-               (unsigned long long)rng_u64(&db->rng));
+    buf_printf(name, "%04lld%02d%02dT%02d%02d%02dZ-%016llx", (long long)c.year, c.month, c.day,
+               c.hour, c.minute, c.second, (unsigned long long)rng_u64(&db->rng));
     struct str made = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
                            STR_ARG(str_from(buf_view(name), from)));
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
@@ -201,7 +207,8 @@ int storage_count_cmp(const void *x, const void *y)
 
 static struct top top_new(struct arena *a, size_t limit)
 {
-    return (struct top){ .v = arena_alloc_array(a, 2 * limit + 1, sizeof(struct storage_count)), .limit = limit };
+    return (struct top){ .v = arena_alloc_array(a, 2 * limit + 1, sizeof(struct storage_count)),
+                         .limit = limit };
 }
 
 static void top_cut(struct top *t)
@@ -250,7 +257,8 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct head *h = &db->head;
-    struct top metrics = top_new(a, limit), values = top_new(a, limit), bytes = top_new(a, limit), pairs = top_new(a, limit);
+    struct top metrics = top_new(a, limit), values = top_new(a, limit), bytes = top_new(a, limit),
+               pairs = top_new(a, limit);
     struct name_entry *n;
     *out = (struct storage_status){ .mint = time_load(&h->mint), .maxt = time_load(&h->maxt) };
     rwlock_take_read(&h->index_lock);
@@ -262,11 +270,13 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
         for (size_t k = 0; k < n->count; k++) {
             const struct index_entry *e = n->values[k];
             struct str value = memindex_text(&h->index, e->value);
-            size += (name.n + (name.n < 255 ? 1 : 4) + value.n + (value.n < 255 ? 1 : 4)) * (uint64_t)e->ids.n; /* as upstream keeps a pair */
+            size += (name.n + (name.n < 255 ? 1 : 4) + value.n + (value.n < 255 ? 1 : 4)) *
+                    (uint64_t)e->ids.n; /* as upstream keeps a pair */
             if (is_metric)
                 top_push(&metrics, value, e->ids.n);
             if (e->ids.n >= pairs.least.value)
-                top_push(&pairs, arena_printf(a, "%.*s=%.*s", STR_ARG(name), STR_ARG(value)), e->ids.n);
+                top_push(&pairs, arena_printf(a, "%.*s=%.*s", STR_ARG(name), STR_ARG(value)),
+                         e->ids.n);
         }
         out->label_pairs += n->count;
         top_push(&values, name, n->count);
@@ -295,5 +305,9 @@ static struct strs block_metas(struct storage *st, struct arena *a)
 }
 
 const struct storage_admin_ops tsdb_admin_ops = {
-    .delete_series = delete_series, .clean = clean, .snapshot = snapshot, .status = status, .block_metas = block_metas,
+    .delete_series = delete_series,
+    .clean = clean,
+    .snapshot = snapshot,
+    .status = status,
+    .block_metas = block_metas,
 };

@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "storage/merge.h"
 
-#define MAX_BLOCK_MS (31 * 24 * 3600 * INT64_C(1000))
+#define MAX_BLOCK_MS  (31 * 24 * 3600 * INT64_C(1000))
 #define STALLED_BYTES (256u << 20)
 
 /* ---- blocks ---- */
@@ -73,7 +73,8 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, s
     struct block *b = already_open(db, u);
     if (!b) {
         if (!block_meta_read(db->fs, dir, &meta, &err)) {
-            log_error("Failed to read meta.json for a block during reload. Skipping", LOG_STR("dir", dir), LOG_ERR(&err));
+            log_error("Failed to read meta.json for a block during reload. Skipping",
+                      LOG_STR("dir", dir), LOG_ERR(&err));
             return;
         }
         block_meta_deinit(&meta);
@@ -217,25 +218,29 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
 
 static bool is_leftover(struct str name)
 {
-    static const struct str suffixes[] = { STR_INIT(SUFFIX_CREATION), STR_INIT(SUFFIX_DELETION), STR_INIT(SUFFIX_TMP) };
+    static const struct str suffixes[] = { STR_INIT(SUFFIX_CREATION), STR_INIT(SUFFIX_DELETION),
+                                           STR_INIT(SUFFIX_TMP) };
     struct ulid u;
     for (size_t i = 0; i < ARRAY_LEN(suffixes); i++) {
         if (!str_ends(name, suffixes[i]))
             continue;
         struct str stem = str_of(name.p, name.n - suffixes[i].n);
-        return ulid_parse(stem, &u) || str_starts(stem, STR(NAME_CHUNK_SNAPSHOT)) || str_starts(stem, STR(NAME_CHECKPOINT));
+        return ulid_parse(stem, &u) || str_starts(stem, STR(NAME_CHUNK_SNAPSHOT)) ||
+               str_starts(stem, STR(NAME_CHECKPOINT));
     }
     return false;
 }
 
 static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
 {
-    ASSERT(!db->o.read_only && (db->o.no_lock || db->lock_file)); /* else they may be the work of another process */
+    ASSERT(!db->o.read_only &&
+           (db->o.no_lock || db->lock_file)); /* else they may be the work of another process */
     struct buf names = { 0 };
     struct str rest, name;
     struct err own = { 0 };
     struct str dir = PATH("%.*s%s", STR_ARG(tsdb_dir(db)), sub);
-    bool ok = db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
+    bool ok =
+        db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!is_leftover(name))
             continue;
@@ -254,8 +259,10 @@ static bool take_lock(struct tsdb *db, struct err *err)
     bool left = fs_exists(db->fs, p);
     gauge_set(&db->stats.clean_start, left ? 0 : 1);
     if (left)
-        log_warn("A lock file from a previous execution already existed. It was replaced", LOG_STR("file", p));
-    bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err), ok = opened && db->fs->lock(db->fs, db->lock_file, err);
+        log_warn("A lock file from a previous execution already existed. It was replaced",
+                 LOG_STR("file", p));
+    bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err),
+         ok = opened && db->fs->lock(db->fs, db->lock_file, err);
     if (opened && !ok) /* the file is another's, and stays */
         db->fs->close(db->fs, db->lock_file);
     db->lock_file = ok ? db->lock_file : NULL;
@@ -276,7 +283,9 @@ static void forget_series_state(struct tsdb *db)
 {
     struct err ignored;
     struct str p = PATH("%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
-    (void)!fs_remove_tree(db->fs, p, &ignored); /* if it stays: newer servers check it against the log, and ignore it */
+    (void)!fs_remove_tree(
+        db->fs, p,
+        &ignored); /* if it stays: newer servers check it against the log, and ignore it */
 }
 
 static int64_t min_valid_time(const struct tsdb *db)
@@ -306,8 +315,11 @@ static void normalise(struct tsdb_options *o)
         o->stalled_max_bytes = STALLED_BYTES;
 }
 
-static const double compaction_bounds[] = { 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192 };
-static const double tombstone_bounds[] = { 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 };
+static const double compaction_bounds[] = { 1,   2,   4,   8,    16,   32,   64,
+                                            128, 256, 512, 1024, 2048, 4096, 8192 };
+static const double tombstone_bounds[] = {
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10
+};
 struct tsdb_hole *tsdb_holes(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n)
 {
     const int64_t head = time_load(&db->head.mint);
@@ -433,7 +445,8 @@ void tsdb_close(struct tsdb *db)
     destroy(db);
 }
 
-void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c), void *arg)
+void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c),
+                    void *arg)
 {
     db->head.committed = committed;
     db->head.committed_arg = arg;
@@ -451,17 +464,20 @@ void tsdb_cap_series(struct tsdb *db, bool capped)
 
 uint64_t tsdb_vacant_bytes(struct tsdb *db)
 {
-    return (uint64_t)head_vacant_slots(&db->head) * 2 * sizeof(struct head_series); /* the record, and as much in pools and tables */
+    return (uint64_t)head_vacant_slots(&db->head) * 2 *
+           sizeof(struct head_series); /* the record, and as much in pools and tables */
 }
 
-void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms, uint64_t retention_bytes,
-                      size_t exemplars_max)
+void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms,
+                      uint64_t retention_bytes, size_t exemplars_max)
 {
     struct err err = { 0 };
     struct head *h = &db->head;
     if (out_of_order_ms > 0 && !h->has_wbl && !db->o.read_only) {
-        struct wal_options o = { .segment_bytes = db->o.wal_segment_bytes, .pending_max_bytes = db->o.stalled_max_bytes };
-        h->has_wbl = wal_open(&h->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
+        struct wal_options o = { .segment_bytes = db->o.wal_segment_bytes,
+                                 .pending_max_bytes = db->o.stalled_max_bytes };
+        h->has_wbl =
+            wal_open(&h->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
         if (!h->has_wbl)
             log_error("Opening the write-behind log failed", LOG_ERR(&err));
     }
@@ -484,25 +500,26 @@ static struct tsdb_querier *querier_of(struct querier *q)
     return container_of(q, struct tsdb_querier, base);
 }
 
-static bool tsdb_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
-                        struct series_set **set, struct err *err)
+static bool tsdb_select(struct querier *q, const struct matchers *ms,
+                        const struct select_hints *hints, struct series_set **set, struct err *err)
 {
     return querier_select(querier_of(q)->merged, ms, hints, set, err);
 }
 
-static bool tsdb_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
-                              struct err *err)
+static bool tsdb_label_values(struct querier *q, struct str name, const struct matchers *ms,
+                              size_t limit, struct strs *out, struct err *err)
 {
     return querier_label_values(querier_of(q)->merged, name, ms, limit, out, err);
 }
 
-static bool tsdb_label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool tsdb_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+                             struct strs *out, struct err *err)
 {
     return querier_label_names(querier_of(q)->merged, ms, limit, out, err);
 }
 
-static bool tsdb_exemplars(struct querier *q, const struct matchers *sets, size_t sets_count, struct exemplar_series **out,
-                           size_t *n, struct err *err)
+static bool tsdb_exemplars(struct querier *q, const struct matchers *sets, size_t sets_count,
+                           struct exemplar_series **out, size_t *n, struct err *err)
 {
     return querier_exemplars(querier_of(q)->head, sets, sets_count, out, n, err);
 }
@@ -533,11 +550,12 @@ static bool head_overlaps(struct head *h, int64_t mint, int64_t maxt)
 {
     if (!head_is_empty(h) && maxt >= time_load(&h->mint))
         return true;
-    return time_load(&h->ooo_maxt) != TIME_NONE_MAX && time_load(&h->ooo_mint) <= maxt && time_load(&h->ooo_maxt) >= mint;
+    return time_load(&h->ooo_maxt) != TIME_NONE_MAX && time_load(&h->ooo_mint) <= maxt &&
+           time_load(&h->ooo_maxt) >= mint;
 }
 
-static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out,
-                         struct err *err)
+static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                         struct querier **out, struct err *err)
 {
     (void)err;
     struct tsdb *db = container_of(st, struct tsdb, base);
@@ -558,7 +576,8 @@ static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int6
     return true;
 }
 
-static bool tsdb_appender(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool tsdb_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                          struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     if (db->o.read_only)

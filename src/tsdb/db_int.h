@@ -10,13 +10,17 @@
 #include "tsdb/plan_int.h"
 
 struct tsdb_stats {
-    struct counter compactions, compactions_failed, compactions_triggered, compactions_skipped, reloads, reloads_failed;
+    struct counter compactions, compactions_failed, compactions_triggered, compactions_skipped,
+        reloads, reloads_failed;
     struct counter retention_time_deletions, retention_size_deletions, vertical_compactions;
-    struct gauge blocks, blocks_bytes, lowest, stalled, head_mint, head_maxt, head_mint_s, head_maxt_s, lowest_s;
-    struct gauge wal_segment, wal_bytes, exemplars, exemplars_max, head_chunks_bytes, retention_bytes, retention_s, symbol_bytes;
+    struct gauge blocks, blocks_bytes, lowest, stalled, head_mint, head_maxt, head_mint_s,
+        head_maxt_s, lowest_s;
+    struct gauge wal_segment, wal_bytes, exemplars, exemplars_max, head_chunks_bytes,
+        retention_bytes, retention_s, symbol_bytes;
     struct gauge appenders, ooo_window, clean_start;
     struct histogram compaction_seconds, tombstone_seconds;
-    struct counter wal_records, wal_writes_failed, wal_truncations, wal_truncations_failed, wal_syncs;
+    struct counter wal_records, wal_writes_failed, wal_truncations, wal_truncations_failed,
+        wal_syncs;
 };
 
 struct block_list { /* retained blocks, by mint */
@@ -56,7 +60,8 @@ static inline struct str tsdb_dir(const struct tsdb *db)
     return buf_view(&db->dir.text);
 }
 
-static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *m, enum tsdb_end how)
+static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *m,
+                                enum tsdb_end how)
 {
     return db->o.is_held && db->o.is_held(db->o.held_arg, &m->ulid, m->level, how);
 }
@@ -68,7 +73,9 @@ void block_list_release(struct block_list *l);
 /* Reads the directory again: new blocks open, replaced, deletable and too old ones go. Work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now);
-int storage_count_cmp(const void *a, const void *b); /* for qsort(): the largest first, then by name */
-void tsdb_watch_files(struct tsdb *db, enum wal_look how); /* of the head; mends what is damaged. Work lock */
+int storage_count_cmp(const void *a,
+                      const void *b); /* for qsort(): the largest first, then by name */
+void tsdb_watch_files(struct tsdb *db,
+                      enum wal_look how); /* of the head; mends what is damaged. Work lock */
 
 #endif

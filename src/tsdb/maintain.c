@@ -42,13 +42,16 @@ static void write_waiting(struct tsdb *db)
 bool tsdb_is_stalled(struct tsdb *db)
 {
     const struct head *h = &db->head;
-    return (h->has_wal && h->wal.is_stalled) || (h->has_wbl && h->wbl.is_stalled); /* late samples come back from the second only */
+    return (h->has_wal && h->wal.is_stalled) ||
+           (h->has_wbl && h->wbl.is_stalled); /* late samples come back from the second only */
 }
 
 bool tsdb_catch_up(struct tsdb *db, struct err *err)
 {
     struct head *h = &db->head;
-    return !tsdb_is_stalled(db) || (wal_flush(&h->wal, err) && (!h->has_wbl || wal_flush(&h->wbl, err))) || err_wrap(err, "write to WAL");
+    return !tsdb_is_stalled(db) ||
+           (wal_flush(&h->wal, err) && (!h->has_wbl || wal_flush(&h->wbl, err))) ||
+           err_wrap(err, "write to WAL");
 }
 
 /* ---- head ---- */
@@ -60,7 +63,9 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     struct err err = { 0 };
     bool written = false;
     /* Without blocks all old ranges go at once: an agent may have replayed a sample of any age. */
-    int64_t mint = db->o.log_only ? time_load(&h->maxt) - h->o.block_ms / 2 * 3 : time_load(&h->mint), maxt = range_end(mint, h->o.block_ms);
+    int64_t mint =
+                db->o.log_only ? time_load(&h->maxt) - h->o.block_ms / 2 * 3 : time_load(&h->mint),
+            maxt = range_end(mint, h->o.block_ms);
     if (!isolation_no_appender_below(&h->isolation, maxt))
         return false;
     if (db->o.log_only) {
@@ -72,13 +77,15 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
-    bool ok = head_write_block(h, tsdb_dir(db), &meta, &written, &err) && (!written || tsdb_reload(db, &err));
+    bool ok = head_write_block(h, tsdb_dir(db), &meta, &written, &err) &&
+              (!written || tsdb_reload(db, &err));
     if (ok) {
         counter_add(&db->stats.compactions, written);
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
         if (written)
-            log_info("write block", LOG_INT("mint", mint), LOG_INT("maxt", maxt), LOG_CSTR("ulid", meta.ulid.text),
-                     LOG_INT("samples", meta.stats.samples), LOG_F64("duration_seconds", stopwatch_seconds(w)));
+            log_info("write block", LOG_INT("mint", mint), LOG_INT("maxt", maxt),
+                     LOG_CSTR("ulid", meta.ulid.text), LOG_INT("samples", meta.stats.samples),
+                     LOG_F64("duration_seconds", stopwatch_seconds(w)));
         head_truncate(h, maxt);
         head_collect(h);
         *maxt_out = maxt;
@@ -94,7 +101,8 @@ static void cut_log(struct tsdb *db, int64_t mint)
 {
     struct log_cut cut;
     struct err err = { 0 };
-    if (!head_plan_log_cut(&db->head, &cut, &err) || !unsent_before_cut(db, &cut, &err) || !head_truncate_log(&db->head, &cut, mint, &err))
+    if (!head_plan_log_cut(&db->head, &cut, &err) || !unsent_before_cut(db, &cut, &err) ||
+        !head_truncate_log(&db->head, &cut, mint, &err))
         log_error("Truncating the log failed", LOG_ERR(&err));
     map64_deinit(&cut.keep);
 }
@@ -104,7 +112,9 @@ void tsdb_watch_files(struct tsdb *db, enum wal_look how)
     struct head *h = &db->head;
     struct log_cut cut = { 0 };
     struct err err = { 0 };
-    if (head_watch_files(h, how, &cut) && (!unsent_before_cut(db, &cut, &err) || !head_truncate_log(h, &cut, time_load(&h->min_valid), &err)))
+    if (head_watch_files(h, how, &cut) &&
+        (!unsent_before_cut(db, &cut, &err) ||
+         !head_truncate_log(h, &cut, time_load(&h->min_valid), &err)))
         log_error("Writing the log again failed", LOG_ERR(&err));
     map64_deinit(&cut.keep);
 }
@@ -149,13 +159,16 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
         lock_take(lock);
         struct series_extra *x = s->extra;
         if (x && slot < n && counts[slot]) {
-            ASSERT(counts[slot] <= x->ooo_chunks_count); /* none leaves elsewhere, and a series that has some does not die */
+            ASSERT(
+                counts[slot] <=
+                x->ooo_chunks_count); /* none leaves elsewhere, and a series that has some does not die */
             memmove(x->ooo_chunks, x->ooo_chunks + counts[slot],
                     (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
             x->ooo_chunks_count -= counts[slot];
         }
         for (size_t i = 0; x && i < x->ooo_chunks_count; i++)
-            wal_bounds_join(&left, (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
+            wal_bounds_join(&left,
+                            (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
         if (x && x->ooo.n)
             wal_bounds_join(&left, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
         lock_give(lock);
@@ -164,7 +177,8 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
     atomic_store(&h->ooo_maxt, left.maxt);
 }
 
-static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt, struct err *err)
+static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt,
+                             struct err *err)
 {
     struct head *h = &db->head;
     bool ok = true;
@@ -198,7 +212,8 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
     }
     uint32_t n = head_slots(h);
     uint32_t *counts = map_all_ooo(h, n, &any);
-    bool ok = !any || db->o.log_only || (write_ooo_blocks(db, now, mint, maxt, &err) && tsdb_reload(db, &err));
+    bool ok = !any || db->o.log_only ||
+              (write_ooo_blocks(db, now, mint, maxt, &err) && tsdb_reload(db, &err));
     if (!ok || !any) {
         if (!ok)
             log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
@@ -248,7 +263,8 @@ static bool any_overlap(struct block *const *v, size_t n)
     return false;
 }
 
-static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n, const _Atomic bool *stop)
+static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
+                       const _Atomic bool *stop)
 {
     ASSERT(n > 0);
     struct ulid ulid = tsdb_new_ulid(db, now);
@@ -263,8 +279,9 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
         counter_add(&db->stats.compactions, 1);
         counter_add(&db->stats.vertical_compactions, any_overlap(v, n));
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
-        log_info("compact blocks", LOG_INT("count", n), LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
-                 LOG_CSTR("ulid", ulid.text), LOG_F64("duration_seconds", stopwatch_seconds(w)));
+        log_info("compact blocks", LOG_INT("count", n), LOG_INT("mint", meta.mint),
+                 LOG_INT("maxt", meta.maxt), LOG_CSTR("ulid", ulid.text),
+                 LOG_F64("duration_seconds", stopwatch_seconds(w)));
         if (!written)
             mark(db, v, n, DELETABLE);
     } else if (err.code != ERR_CANCELLED) {
@@ -304,9 +321,11 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
         v[candidates] = all.v[i];
         metas[candidates++] = &all.v[i]->meta;
     }
-    size_t n = plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
+    size_t n =
+        plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
     for (size_t i = 0; i < n; i++) {
-        ASSERT(picked[i] >= i && picked[i] < candidates); /* so nothing is overwritten before it is read */
+        ASSERT(picked[i] >= i &&
+               picked[i] < candidates); /* so nothing is overwritten before it is read */
         v[i] = v[picked[i]];
     }
     bool done = n > 0 && merge_some(db, now, v, n, stop);

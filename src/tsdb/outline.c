@@ -18,7 +18,8 @@
 #define PIECE_BYTES (24u << 20)
 #define PLACE_MARK  (UINT64_C(1) << 63)
 
-_Static_assert(sizeof MAGIC - 1 + sizeof(int64_t) == OUTLINE_HEAD_BYTES, "the magic and the newest time");
+_Static_assert(sizeof MAGIC - 1 + sizeof(int64_t) == OUTLINE_HEAD_BYTES,
+               "the magic and the newest time");
 
 void outline_add(struct outline *o, struct outline_series s)
 {
@@ -117,10 +118,15 @@ static int by_labels(const void *x, const void *y)
     return a->first < b->first ? -1 : a->first > b->first;
 }
 
-struct outline_reader *outline_reader_new(struct storage *st, struct outline *o, uint32_t segment, const struct tail_place *from)
+struct outline_reader *outline_reader_new(struct storage *st, struct outline *o, uint32_t segment,
+                                          const struct tail_place *from)
 {
     struct outline_reader *r = MEM_NEW(struct outline_reader);
-    *r = (struct outline_reader){ .storage = st, .outline = *o, .all = bounds_of(o), .series_only = !from, .place.segment = segment };
+    *r = (struct outline_reader){ .storage = st,
+                                  .outline = *o,
+                                  .all = bounds_of(o),
+                                  .series_only = !from,
+                                  .place.segment = segment };
     *o = (struct outline){ 0 };
     arena_init(&r->names_memory, ARENA_NO_LIMIT);
     arena_init(&r->piece, ARENA_NO_LIMIT);
@@ -155,7 +161,9 @@ static bool begin_window(struct outline_reader *r, struct err *err)
     ASSERT(r->next_window < r->windows && r->names.n == 0); /* O1 */
     struct querier *q;
     uint64_t number = r->next_window++, mint = (uint64_t)r->all.mint + number * r->window_ms;
-    r->window = (struct wal_bounds){ (int64_t)mint, r->next_window == r->windows ? r->all.maxt : (int64_t)(mint + r->window_ms - 1) };
+    r->window = (struct wal_bounds){ (int64_t)mint, r->next_window == r->windows
+                                                        ? r->all.maxt
+                                                        : (int64_t)(mint + r->window_ms - 1) };
     r->place.offset = r->series_only ? 0 : PLACE_MARK | number << 32;
     arena_reset(&r->names_memory);
     if (!storage_querier(r->storage, &r->names_memory, r->window.mint, r->window.maxt, &q, err))
@@ -173,7 +181,9 @@ static struct tail_batch *add_batch(struct outline_reader *r, uint64_t ref, stru
     struct made_batch *m = ARENA_NEW(&r->piece, struct made_batch);
     struct tail_series *series = ARENA_NEW(&r->piece, struct tail_series);
     *series = (struct tail_series){ ref, labels_copy(&r->piece, ls) };
-    m->batch = (struct tail_batch){ .series = series, .series_count = 1, .segment = r->place.segment, .at = r->place };
+    m->batch = (struct tail_batch){
+        .series = series, .series_count = 1, .segment = r->place.segment, .at = r->place
+    };
     r->place.offset += !r->series_only;
     m->batch.next = r->place;
     if (tail_place_cmp(m->batch.at, r->from) >= 0) {
@@ -194,7 +204,8 @@ static void add_runs(struct outline_reader *r, uint64_t ref, struct labels ls)
         b->histograms = histograms + h;
         for (; f < c->n && (h == c->hn || c->t[f] <= c->ht[h]); f++, b->samples_count++)
             floats[f] = (struct tail_sample){ ref, c->t[f], c->v[f] };
-        for (; b->samples_count == 0 && h < c->hn && (f == c->n || c->ht[h] < c->t[f]); h++, b->histograms_count++) {
+        for (; b->samples_count == 0 && h < c->hn && (f == c->n || c->ht[h] < c->t[f]);
+             h++, b->histograms_count++) {
             struct float_histogram *fh = ARENA_NEW(&r->piece, struct float_histogram);
             float_histogram_copy(&r->piece, c->h[h], fh);
             histograms[h] = (struct tail_histogram){ .ref = ref, .t = c->ht[h], .fh = fh };
@@ -247,7 +258,8 @@ static bool add_metric(struct outline_reader *r, struct querier *q, struct err *
     if (!querier_select(q, &ms, NULL, &set, err))
         return false;
     do {
-        if (!series_set_next(set, &s, err) || (s && labels_cmp_prometheus(s->labels, r->after) > 0 && !add_series(r, s, err)))
+        if (!series_set_next(set, &s, err) ||
+            (s && labels_cmp_prometheus(s->labels, r->after) > 0 && !add_series(r, s, err)))
             return false;
     } while (s && r->piece.used_bytes < PIECE_BYTES);
     labels_free(r->after);
@@ -274,12 +286,16 @@ static bool make_piece(struct outline_reader *r, struct err *err)
     return ok;
 }
 
-bool outline_reader_next(struct outline_reader *r, struct tail_batch *out, bool *got, struct err *err)
+bool outline_reader_next(struct outline_reader *r, struct tail_batch *out, bool *got,
+                         struct err *err)
 {
     *got = r->first || r->names.n || r->next_window < r->windows;
     if (*got && !r->first && !(r->names.n ? make_piece(r, err) : begin_window(r, err)))
         return false;
-    *out = r->first ? r->first->batch : (struct tail_batch){ .segment = r->place.segment, .at = r->place, .next = r->place };
+    *out =
+        r->first
+            ? r->first->batch
+            : (struct tail_batch){ .segment = r->place.segment, .at = r->place, .next = r->place };
     r->first = r->first ? r->first->next : NULL;
     return true;
 }

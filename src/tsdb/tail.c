@@ -23,18 +23,19 @@ struct tsdb_tail {
     struct tsdb *db;
     struct path wal_dir, dir; /* dir: of the checkpoint or the kept segment being read */
     struct wal_reader reader;
-    bool reading;         /* the reader is open */
+    bool reading; /* the reader is open */
     bool in_checkpoint;
-    uint64_t seen;        /* so much of the segment was written before the reader read ahead; UINT64_MAX: all of it */
+    uint64_t
+        seen; /* so much of the segment was written before the reader read ahead; UINT64_MAX: all of it */
     struct outline_reader *outline; /* comes before the reader */
-    bool collected;       /* the end of a checkpoint or an outline is to be told */
+    bool collected;                 /* the end of a checkpoint or an outline is to be told */
     uint32_t collected_before;
     bool has_checkpoint;
-    uint32_t checkpoint;  /* the newest that was read */
-    uint32_t segment;     /* next to read, or being read */
-    uint64_t offset;      /* where to go on in it */
+    uint32_t checkpoint; /* the newest that was read */
+    uint32_t segment;    /* next to read, or being read */
+    uint64_t offset;     /* where to go on in it */
     struct tail_place start;
-    bool skipped;         /* to be told with the next record */
+    bool skipped; /* to be told with the next record */
     struct record record;
     struct arena arena;
 };
@@ -59,7 +60,8 @@ static void stop_reading(struct tsdb_tail *t)
     t->outline = NULL;
 }
 
-static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uint32_t last, uint64_t offset, struct err *err)
+static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uint32_t last,
+                        uint64_t offset, struct err *err)
 {
     ASSERT(!t->reading);
     t->reading = wal_reader_open(&t->reader, t->db->fs, dir, first, last, offset, err);
@@ -76,7 +78,8 @@ static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *e
     struct wal_segments s = { 0 };
     struct str dir = path_set(&t->dir, "%s", CHECKPOINT_PATH(wal_dir(t), number).p);
     t->checkpoint = number;
-    bool ok = wal_segments_list(t->db->fs, dir, &s, err) && (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
+    bool ok = wal_segments_list(t->db->fs, dir, &s, err) &&
+              (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
     t->has_checkpoint = ok || is_damage(err); /* else it is tried again */
     t->in_checkpoint = ok ? t->reading : t->has_checkpoint;
     wal_segments_deinit(&s);
@@ -89,14 +92,17 @@ static bool begin_outline(struct tsdb_tail *t, struct err *err)
     struct tsdb *db = t->db;
     struct buf bytes = { 0 };
     struct outline o;
-    bool ok = fs_read_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, t->segment), OUTLINE_BYTES_MAX, &bytes, err) &&
+    bool ok = fs_read_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, t->segment), OUTLINE_BYTES_MAX,
+                           &bytes, err) &&
               outline_decode(buf_view(&bytes), &o, err);
     buf_deinit(&bytes);
     if (!ok)
         return false;
     bool kept = fs_exists(db->fs, UNSENT_PATH(db, NAME_KEPT_SEGMENTS, t->segment));
     t->outline = outline_reader_new(&db->base, &o, t->segment, kept ? NULL : &t->start);
-    return !kept || open_reader(t, path_set(&t->dir, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), t->segment, t->segment, 0, err);
+    return !kept ||
+           open_reader(t, path_set(&t->dir, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))),
+                       t->segment, t->segment, 0, err);
 }
 
 /* Opens what comes next, if there is anything in it. */
@@ -124,7 +130,9 @@ static bool begin(struct tsdb_tail *t, struct err *err)
 
 static bool is_empty(const struct tail_batch *b)
 {
-    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count + b->metadata_count == 0;
+    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count +
+               b->metadata_count ==
+           0;
 }
 
 static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
@@ -149,13 +157,15 @@ static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
     } else if (r->type == RECORD_SAMPLES) {
         struct tail_sample *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
-            v[i] = (struct tail_sample){ r->samples[i].ref, r->samples[i].t, f64_from_bits(r->samples[i].v) };
+            v[i] = (struct tail_sample){ r->samples[i].ref, r->samples[i].t,
+                                         f64_from_bits(r->samples[i].v) };
         out->samples = v;
         out->samples_count = r->n;
     } else if (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS) {
         struct tail_histogram *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
-            v[i] = (struct tail_histogram){ r->histograms[i].ref, r->histograms[i].t, r->histograms[i].h, r->histograms[i].fh };
+            v[i] = (struct tail_histogram){ r->histograms[i].ref, r->histograms[i].t,
+                                            r->histograms[i].h, r->histograms[i].fh };
         out->histograms = v;
         out->histograms_count = r->n;
     } else if (r->type == RECORD_EXEMPLARS) {
@@ -339,7 +349,8 @@ struct tail_place tsdb_tail_end(struct tsdb *db)
     return end;
 }
 
-bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out, struct err *err)
+bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out,
+                    struct err *err)
 {
     if (!db->head.has_wal)
         return err_set(err, ERR_UNAVAILABLE, "the store has no log");

@@ -42,8 +42,8 @@ static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct
     return ok;
 }
 
-bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsdb_block_info **out, size_t *n,
-                      struct err *err)
+bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsdb_block_info **out,
+                      size_t *n, struct err *err)
 {
     struct block_list l = { 0 };
     bool ok = open_all(fs, dir, &l, err);
@@ -78,8 +78,8 @@ static struct tally *tally_of(struct tallies *t, struct str key)
 }
 
 /* Sorts, cuts and copies texts. */
-static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a, struct storage_count **out,
-                        size_t *out_n)
+static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a,
+                        struct storage_count **out, size_t *out_n)
 {
     mem_sort(v, n, sizeof *v, storage_count_cmp);
     *out_n = n < limit ? n : limit;
@@ -88,14 +88,15 @@ static void finish_list(struct storage_count *v, size_t n, size_t limit, struct 
         (*out)[i] = (struct storage_count){ arena_str(a, v[i].name), v[i].value };
 }
 
-static void list_tallies(const struct tallies *t, bool churn, int64_t span, size_t limit, struct arena *a,
-                         struct storage_count **out, size_t *out_n)
+static void list_tallies(const struct tallies *t, bool churn, int64_t span, size_t limit,
+                         struct arena *a, struct storage_count **out, size_t *out_n)
 {
     struct storage_count *v = mem_alloc_array(t->by_key.count, sizeof *v);
     const struct tally *x;
     size_t n = 0;
     for (size_t i = 0; (x = map_next(&t->by_key, &i)) != NULL;) {
-        uint64_t value = churn ? (uint64_t)((double)x->uncovered / (double)(span ? span : 1)) : x->count;
+        uint64_t value =
+            churn ? (uint64_t)((double)x->uncovered / (double)(span ? span : 1)) : x->count;
         v[n++] = (struct storage_count){ x->key, value };
     }
     finish_list(v, n, limit, a, out, out_n);
@@ -118,7 +119,9 @@ static void size_push(struct tsdb_sizes *s, size_t v)
 
 static bool measure_chunk(struct analysis *x, const struct chunk_bytes *c, struct err *err)
 {
-    size_t kind = chunk_encoding_is_float(c->encoding) ? 0 : c->encoding == CHUNK_FLOAT_HISTOGRAM ? 1 : 2;
+    size_t kind = chunk_encoding_is_float(c->encoding)   ? 0
+                  : c->encoding == CHUNK_FLOAT_HISTOGRAM ? 1
+                                                         : 2;
     size_push(&x->out->samples[kind], chunk_samples(c->encoding, c->bytes));
     size_push(&x->out->bytes[kind], c->bytes.n);
     x->out->chunks++;
@@ -127,7 +130,8 @@ static bool measure_chunk(struct analysis *x, const struct chunk_bytes *c, struc
     struct histogram_reader r;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = histogram_reader_init(&r, c->encoding, (const uint8_t *)c->bytes.p, c->bytes.n, &a, err);
+    bool ok =
+        histogram_reader_init(&r, c->encoding, (const uint8_t *)c->bytes.p, c->bytes.n, &a, err);
     if (ok)
         size_push(&x->out->buckets[kind], r.buckets);
     arena_deinit(&a);
@@ -146,7 +150,8 @@ static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, str
     if (ok && x->series.chunks_count) {
         const struct index_chunk *c = x->series.chunks;
         uint64_t covered = (uint64_t)(c[x->series.chunks_count - 1].maxt - c[0].mint);
-        uint64_t span = (uint64_t)(b->meta.maxt - b->meta.mint), uncovered = span > covered ? span - covered : 0;
+        uint64_t span = (uint64_t)(b->meta.maxt - b->meta.mint),
+                 uncovered = span > covered ? span - covered : 0;
         for (size_t i = 0; i < ls.n; i++) {
             buf_reset(&key);
             buf_str(&key, ls.v[i].name);
@@ -161,14 +166,16 @@ static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, str
     }
     for (size_t i = 0; ok && with_chunks && i < x->series.chunks_count; i++) {
         struct chunk_bytes c;
-        ok = segments_chunk(&b->chunks, x->series.chunks[i].ref, &c, err) && measure_chunk(x, &c, err);
+        ok = segments_chunk(&b->chunks, x->series.chunks[i].ref, &c, err) &&
+             measure_chunk(x, &c, err);
     }
     buf_deinit(&key);
     mem_free(v);
     return ok;
 }
 
-static bool count_all(struct analysis *x, const struct matchers *ms, bool with_chunks, struct err *err)
+static bool count_all(struct analysis *x, const struct matchers *ms, bool with_chunks,
+                      struct err *err)
 {
     struct arena a;
     struct matchers none = { 0 };
@@ -184,7 +191,8 @@ static bool count_all(struct analysis *x, const struct matchers *ms, bool with_c
 }
 
 /* Names with the sum of their values' lengths, with how many they have, and metrics with their series. */
-static bool count_values(struct analysis *x, const struct matchers *ms, size_t limit, struct err *err)
+static bool count_values(struct analysis *x, const struct matchers *ms, size_t limit,
+                         struct err *err)
 {
     struct arena a;
     struct strs names, values;
@@ -212,8 +220,10 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
         }
     }
     if (ok) {
-        finish_list(lengths, names.n, limit, x->arena, &x->out->value_lengths, &x->out->value_lengths_count);
-        finish_list(counts, names.n, limit, x->arena, &x->out->cardinality, &x->out->cardinality_count);
+        finish_list(lengths, names.n, limit, x->arena, &x->out->value_lengths,
+                    &x->out->value_lengths_count);
+        finish_list(counts, names.n, limit, x->arena, &x->out->cardinality,
+                    &x->out->cardinality_count);
         finish_list(metrics, metrics_n, limit, x->arena, &x->out->metrics, &x->out->metrics_count);
     }
     querier_close(q);
@@ -236,16 +246,17 @@ static struct block *pick(const struct block_list *l, struct str name, struct er
     return NULL;
 }
 
-bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name, const struct matchers *ms, size_t limit,
-                        bool with_chunks, struct arena *a, struct tsdb_analysis *out, struct err *err)
+bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name, const struct matchers *ms,
+                        size_t limit, bool with_chunks, struct arena *a, struct tsdb_analysis *out,
+                        struct err *err)
 {
     struct block_list l = { 0 };
     struct analysis x = { .arena = a, .out = out };
     *out = (struct tsdb_analysis){ 0 };
     arena_init(&x.names.arena, ARENA_NO_LIMIT);
     arena_init(&x.pairs.arena, ARENA_NO_LIMIT);
-    bool ok = open_all(fs, dir, &l, err) && (x.block = pick(&l, name, err)) != NULL && count_all(&x, ms, with_chunks, err) &&
-              count_values(&x, ms, limit, err);
+    bool ok = open_all(fs, dir, &l, err) && (x.block = pick(&l, name, err)) != NULL &&
+              count_all(&x, ms, with_chunks, err) && count_values(&x, ms, limit, err);
     if (ok) {
         int64_t span = x.block->meta.maxt - x.block->meta.mint;
         out->block = info_of(x.block, a);
@@ -281,8 +292,8 @@ struct tsdb_builder {
     struct head head;
 };
 
-struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms, wall_ms now, struct rng *rng,
-                                      struct err *err)
+struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms, wall_ms now,
+                                      struct rng *rng, struct err *err)
 {
     struct tsdb_builder *b = MEM_NEW(struct tsdb_builder);
     b->fs = fs;
@@ -291,9 +302,12 @@ struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t blo
     /* Full chunks wait on disk; the name is that of an unfinished block, so that leftovers are cleared away. */
     struct ulid tmp = ulid_new(now, rng);
     path_set(&b->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(dir), tmp.text);
-    const struct tsdb_options o = { .fs = fs, .block_ms = block_ms, .stalled_max_bytes = UINT64_MAX / 2 };
+    const struct tsdb_options o = { .fs = fs,
+                                    .block_ms = block_ms,
+                                    .stalled_max_bytes = UINT64_MAX / 2 };
     head_init(&b->head, &o, dir);
-    if (fs_mkdir_all(fs, dir, err) && mapper_open(&b->head.mapper, fs, buf_view(&b->tmp.text), false, err))
+    if (fs_mkdir_all(fs, dir, err) &&
+        mapper_open(&b->head.mapper, fs, buf_view(&b->tmp.text), false, err))
         return b;
     b->head.mapper.fs = NULL;
     tsdb_builder_abandon(b);
@@ -316,7 +330,8 @@ void tsdb_builder_abandon(struct tsdb_builder *b)
     mem_free(b);
 }
 
-bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_block_info *info, struct err *err)
+bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_block_info *info,
+                         struct err *err)
 {
     struct block_meta meta = { 0 };
     bool written = false, ok = true;
@@ -326,7 +341,8 @@ bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_bl
         ok = head_write_block(&b->head, buf_view(&b->dir.text), &meta, &written, err);
     }
     if (ok && written) {
-        struct block *block = block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
+        struct block *block =
+            block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
         ok = block != NULL;
         if (ok)
             *info = info_of(block, a);

@@ -28,13 +28,13 @@ enum tsdb_end { TSDB_MERGED, TSDB_DROPPED }; /* into a larger block; by retentio
 struct tsdb_options {
     struct fs *fs;
     struct str dir;
-    int64_t block_ms;           /* smallest block; 0: 2 h */
-    int64_t block_max_ms;       /* 0: tsdb_block_max_ms() */
-    int64_t retention_ms;       /* 0: for ever */
-    uint64_t retention_bytes;   /* 0: no limit */
-    int64_t out_of_order_ms;    /* window; 0: none */
-    size_t out_of_order_chunk;  /* samples; 0: 32 */
-    size_t exemplars_max;       /* 0: none are kept */
+    int64_t block_ms;          /* smallest block; 0: 2 h */
+    int64_t block_max_ms;      /* 0: tsdb_block_max_ms() */
+    int64_t retention_ms;      /* 0: for ever */
+    uint64_t retention_bytes;  /* 0: no limit */
+    int64_t out_of_order_ms;   /* window; 0: none */
+    size_t out_of_order_chunk; /* samples; 0: 32 */
+    size_t exemplars_max;      /* 0: none are kept */
     bool snapshot_on_shutdown;
     bool no_overlap_compaction; /* leave overlapping blocks apart */
     bool no_lock;               /* do not hold <dir>/lock */
@@ -42,11 +42,13 @@ struct tsdb_options {
     bool read_only;             /* nothing on disk changes; no appender, no maintenance */
     enum tsdb_compression compression;
     uint64_t wal_segment_bytes; /* 0: 128 MiB */
-    uint64_t log_max_bytes;     /* so much of the log is kept for tails that need it (tsdb_need_log); 0: nothing is kept for them */
-    uint64_t stalled_max_bytes; /* of log and chunks in memory while the disk is full; 0: 256 MiB each */
-    unsigned replay_threads;    /* that help at opening; 0: none */
+    uint64_t
+        log_max_bytes; /* so much of the log is kept for tails that need it (tsdb_need_log); 0: nothing is kept for them */
+    uint64_t
+        stalled_max_bytes; /* of log and chunks in memory while the disk is full; 0: 256 MiB each */
+    unsigned replay_threads;        /* that help at opening; 0: none */
     struct storage_opening *replay; /* written while it opens; NULL: nobody looks */
-    uint64_t seed;              /* of block names */
+    uint64_t seed;                  /* of block names */
     /* Whether a block may not end that way yet, because somebody still wants to read it. Quick; asked on threads that maintain. NULL: all may. */
     bool (*is_held)(void *arg, const struct ulid *u, int level, enum tsdb_end how);
     void *held_arg;
@@ -55,7 +57,8 @@ struct tsdb_options {
 int64_t tsdb_block_max_ms(int64_t retention_ms); /* a tenth of it, 31 days at most */
 
 /* Opens or makes the store: leftovers go, blocks open, the log is replayed and repaired. */
-MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb **db, struct err *err);
+MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb **db,
+                          struct err *err);
 /* All queriers and appenders have ended. Writes the snapshot if asked for. */
 void tsdb_close(struct tsdb *db);
 struct storage *tsdb_storage(struct tsdb *db); /* it answers the operator, too: storage/admin.h */
@@ -69,8 +72,8 @@ struct tsdb_hole *tsdb_holes(struct tsdb *db, int64_t least_ms, struct arena *a,
 uint64_t tsdb_vacant_bytes(struct tsdb *db);
 void tsdb_cap_series(struct tsdb *db, bool capped);
 /* What a reload may change. Does not wait for maintenance; one thread at a time. */
-void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms, uint64_t retention_bytes,
-                      size_t exemplars_max);
+void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms,
+                      uint64_t retention_bytes, size_t exemplars_max);
 
 /* Does what is due: head to blocks, checkpoint, merging of blocks, retention, writing of what waited for the disk. Called
  * once a minute and after commits that made tsdb_wants_maintenance() true. Long, on its own thread; *stop is polled. */
@@ -85,7 +88,8 @@ MUST_CHECK bool tsdb_catch_up(struct tsdb *db, struct err *err);
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r);
 
 /* The log from a place on (storage/tail.h); NULL: from now on. */
-MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out, struct err *err);
+MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out,
+                               struct err *err);
 struct tail_place tsdb_tail_end(struct tsdb *db); /* now */
 /* The places at which tails may be opened again. What follows them is kept: in the log, and beyond log_max_bytes in the blocks. Until
  * the first call a log that has such a bound is not cut. Any thread. */
@@ -96,6 +100,7 @@ struct tsdb_commit {
     uint64_t floats, histograms, exemplars;
     int64_t maxt; /* INT64_MIN: no samples */
 };
-void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c), void *arg);
+void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c),
+                    void *arg);
 
 #endif

@@ -6,7 +6,8 @@
 #include "tsdb/outline_int.h"
 #include "tsdb/wal/checkpoint_int.h"
 
-#define RETENTION_SHARE 4 /* the log counts for retention by size: it is not to push out the blocks */
+#define RETENTION_SHARE                                                                            \
+    4 /* the log counts for retention by size: it is not to push out the blocks */
 
 uint64_t unsent_bytes(struct tsdb *db, struct tail_place from)
 {
@@ -15,7 +16,9 @@ uint64_t unsent_bytes(struct tsdb *db, struct tail_place from)
     for (uint32_t segment = from.segment; segment < end.segment; segment++) {
         struct fs_stat st;
         struct err ignored = { 0 };
-        bytes += db->fs->stat(db->fs, UNSENT_PATH(db, NAME_WAL, segment), &st, &ignored) ? st.size_bytes : db->head.wal.segment_bytes;
+        bytes += db->fs->stat(db->fs, UNSENT_PATH(db, NAME_WAL, segment), &st, &ignored)
+                     ? st.size_bytes
+                     : db->head.wal.segment_bytes;
     }
     return bytes > from.offset ? bytes - from.offset : 0;
 }
@@ -25,7 +28,8 @@ bool log_start_find(struct tsdb *db, struct log_start *out, struct err *err)
     struct wal_segments s = { 0 };
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)));
     *out = (struct log_start){ 0 };
-    bool ok = wal_segments_there(db->fs, dir, &s, err) && checkpoint_last(db->fs, dir, &out->has_checkpoint, &out->checkpoint, err);
+    bool ok = wal_segments_there(db->fs, dir, &s, err) &&
+              checkpoint_last(db->fs, dir, &out->has_checkpoint, &out->checkpoint, err);
     out->segment = s.n ? s.v[0] : tsdb_tail_end(db).segment;
     if (out->has_checkpoint && out->checkpoint >= out->segment)
         out->segment = out->checkpoint + 1;
@@ -39,7 +43,8 @@ void tsdb_need_log(struct tsdb *db, const struct tail_place *v, size_t n)
 {
     lock_take(&db->blocks_lock);
     mem_free(db->needs.v);
-    db->needs = (struct log_needs){ .told = true, .v = n ? mem_dup(v, n * sizeof *v) : NULL, .n = n };
+    db->needs =
+        (struct log_needs){ .told = true, .v = n ? mem_dup(v, n * sizeof *v) : NULL, .n = n };
     lock_give(&db->blocks_lock);
 }
 
@@ -151,13 +156,15 @@ static void set_aside(struct survey *s)
         return;
     }
     outline_encode(&s->outline, &bytes);
-    bool ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &err) &&
-              fs_replace_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, s->segment), buf_view(&bytes), &err);
+    bool ok =
+        fs_mkdir_all(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &err) &&
+        fs_replace_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, s->segment), buf_view(&bytes), &err);
     if (ok && (s->cut->renews || has_tail_in(db, s->segment)))
         ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), &err) &&
              db->fs->link(db->fs, from, UNSENT_PATH(db, NAME_KEPT_SEGMENTS, s->segment), &err);
     if (!ok)
-        log_error("What remote write has not sent of a segment cannot be noted", LOG_INT("segment", s->segment), LOG_ERR(&err));
+        log_error("What remote write has not sent of a segment cannot be noted",
+                  LOG_INT("segment", s->segment), LOG_ERR(&err));
     s->outline.n = 0;
     buf_deinit(&bytes);
 }
@@ -196,11 +203,14 @@ static uint64_t log_bound(const struct tsdb *db)
 }
 
 /* U5. What cannot be surveyed does not stop it. */
-static bool before_renewal(struct tsdb *db, struct log_cut *cut, struct tail_place from, struct err *err)
+static bool before_renewal(struct tsdb *db, struct log_cut *cut, struct tail_place from,
+                           struct err *err)
 {
     ASSERT(cut->renews && cut->upto >= 0); /* U5 */
-    if (db->o.log_only && from.segment < cut->upto && fs_exists(db->fs, UNSENT_PATH(db, NAME_WAL, cut->upto)))
-        return err_set(err, ERR_UNAVAILABLE, "not before remote write has sent the segments that are older");
+    if (db->o.log_only && from.segment < cut->upto &&
+        fs_exists(db->fs, UNSENT_PATH(db, NAME_WAL, cut->upto)))
+        return err_set(err, ERR_UNAVAILABLE,
+                       "not before remote write has sent the segments that are older");
     if (!survey(db, cut, from, err))
         log_error("What remote write has not sent cannot be noted", LOG_ERR(err));
     return true;
@@ -220,11 +230,13 @@ bool unsent_before_cut(struct tsdb *db, struct log_cut *cut, struct err *err)
         return false;
     const bool takes_unread = from.segment <= cut->upto;
     if (takes_unread)
-        from = (struct tail_place){ from.segment > start.segment ? from.segment : start.segment, 0 };
+        from =
+            (struct tail_place){ from.segment > start.segment ? from.segment : start.segment, 0 };
     if (cut->renews)
         return before_renewal(db, cut, from, err);
     if (takes_unread) {
-        while (db->o.log_only && from.segment <= cut->upto && unsent_bytes(db, from) > log_bound(db))
+        while (db->o.log_only && from.segment <= cut->upto &&
+               unsent_bytes(db, from) > log_bound(db))
             from.segment++; /* there are no blocks to read from: no more goes than must */
         if (db->o.log_only || unsent_bytes(db, from) <= log_bound(db))
             cut->upto = (int64_t)from.segment - 1;
@@ -241,11 +253,13 @@ static bool is_past_retention(struct tsdb *db, struct str outline)
     struct err ignored = { 0 };
     int64_t oldest;
     size_t got;
-    if (!storage_start_time(&db->base, &oldest) || !db->fs->open(db->fs, outline, FS_READ, &f, &ignored))
+    if (!storage_start_time(&db->base, &oldest) ||
+        !db->fs->open(db->fs, outline, FS_READ, &f, &ignored))
         return false;
     bool ok = db->fs->read(db->fs, f, 0, head, sizeof head, &got, &ignored) && got == sizeof head;
     db->fs->close(db->fs, f);
-    return ok && outline_newest(head) != INT64_MIN && outline_newest(head) < oldest; /* an empty one says that nothing was lost */
+    return ok && outline_newest(head) != INT64_MIN &&
+           outline_newest(head) < oldest; /* an empty one says that nothing was lost */
 }
 
 /* Outlines of segments that the log has are of a cut that failed, or of another log. */
@@ -257,10 +271,12 @@ void unsent_sweep(struct tsdb *db)
     struct log_start start = { 0 };
     if (!oldest_need(db, &need))
         return;
-    bool ok = wal_segments_there(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &s, &err) &&
-              (s.n == 0 || log_start_find(db, &start, &err));
+    bool ok =
+        wal_segments_there(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &s, &err) &&
+        (s.n == 0 || log_start_find(db, &start, &err));
     for (size_t i = 0; ok && i < s.n; i++) {
-        if (s.v[i] >= need.segment && s.v[i] < start.segment && !is_past_retention(db, UNSENT_PATH(db, NAME_OUTLINES, s.v[i])))
+        if (s.v[i] >= need.segment && s.v[i] < start.segment &&
+            !is_past_retention(db, UNSENT_PATH(db, NAME_OUTLINES, s.v[i])))
             continue;
         struct str kept = UNSENT_PATH(db, NAME_KEPT_SEGMENTS, s.v[i]);
         ok = (!fs_exists(db->fs, kept) || db->fs->remove(db->fs, kept, &err)) &&

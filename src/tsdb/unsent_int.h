@@ -20,7 +20,8 @@ MUST_CHECK bool unsent_before_cut(struct tsdb *db, struct log_cut *cut, struct e
 void unsent_sweep(struct tsdb *db); /* U4. Work lock */
 
 /* These on any thread. `folder` is one of the store's. */
-#define UNSENT_PATH(db, folder, segment) PATH("%.*s/" folder "/%08u", STR_ARG(tsdb_dir(db)), (uint32_t)(segment))
+#define UNSENT_PATH(db, folder, segment)                                                           \
+    PATH("%.*s/" folder "/%08u", STR_ARG(tsdb_dir(db)), (uint32_t)(segment))
 /* Of the log from a place on. A segment that is gone counts as a full one. */
 uint64_t unsent_bytes(struct tsdb *db, struct tail_place from);
 

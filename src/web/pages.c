@@ -6,8 +6,9 @@
 #include "wire/gzip.h"
 
 /* Scripts and styles of our own files only, no requests to other hosts, no framing: alerts carry strangers' texts. */
-#define CONTENT_SECURITY_POLICY                                                                                        \
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; " \
+#define CONTENT_SECURITY_POLICY                                                                    \
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src "  \
+    "'self'; base-uri 'none'; "                                                                    \
     "form-action 'none'; frame-ancestors 'none'"
 
 static const struct page_asset *find(struct str name)
@@ -18,12 +19,14 @@ static const struct page_asset *find(struct str name)
     return NULL;
 }
 
-static void put_body(const struct http_request *req, struct http_response *res, const struct page_asset *f)
+static void put_body(const struct http_request *req, struct http_response *res,
+                     const struct page_asset *f)
 {
     struct str packed = str_of((const char *)f->packed, f->packed_bytes);
     struct err err = { 0 };
     http_response_header(res, STR("Vary"), STR("Accept-Encoding"));
-    if (http_accept_encoding_quality(http_request_header(req, STR("Accept-Encoding")), STR("gzip")) > 0) {
+    if (http_accept_encoding_quality(http_request_header(req, STR("Accept-Encoding")),
+                                     STR("gzip")) > 0) {
         http_response_header(res, STR("Content-Encoding"), STR("gzip"));
         buf_str(&res->body, packed);
     } else if (!gzip_decode(packed, f->bytes, &res->body, &err)) {
@@ -31,7 +34,8 @@ static void put_body(const struct http_request *req, struct http_response *res, 
     }
 }
 
-static void answer(const struct http_request *req, struct http_response *res, const struct page_asset *f, struct str keep)
+static void answer(const struct http_request *req, struct http_response *res,
+                   const struct page_asset *f, struct str keep)
 {
     res->status = 200;
     http_response_set_header(res, STR("Content-Type"), str_c(f->content_type));

@@ -17,12 +17,15 @@ static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 1000000
 
 const struct metric_desc web_metrics[] = {
     METRIC_HIST_VEC(struct web_stats, duration, "alertmanager_http_request_duration_seconds",
-                    "Time that the Alertmanager component took to handle an HTTP request.", "handler,method,code", duration_bounds),
+                    "Time that the Alertmanager component took to handle an HTTP request.",
+                    "handler,method,code", duration_bounds),
     METRIC_HIST_VEC(struct web_stats, size, "alertmanager_http_response_size_bytes",
-                    "Length of the response bodies of the Alertmanager component.", "handler,method", size_bounds),
+                    "Length of the response bodies of the Alertmanager component.",
+                    "handler,method", size_bounds),
     METRIC(GAUGE, struct web_stats, in_flight, "alertmanager_http_requests_in_flight",
            "GET requests in progress that count toward --web.get-concurrency.", "method=get"),
-    METRIC(COUNTER, struct web_stats, limit_exceeded, "alertmanager_http_concurrency_limit_exceeded_total",
+    METRIC(COUNTER, struct web_stats, limit_exceeded,
+           "alertmanager_http_concurrency_limit_exceeded_total",
            "GET requests rejected with 503 because of --web.get-concurrency.", "method=get"),
 };
 const size_t web_metrics_count = ARRAY_LEN(web_metrics);
@@ -31,12 +34,16 @@ static const double prometheus_duration_bounds[] = { .1, .2, .4, 1, 3, 8, 20, 60
 static const double prometheus_size_bounds[] = { 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9 };
 
 const struct metric_desc web_prometheus_metrics[] = {
-    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total", "HTTP requests that the Prometheus component handled, by handler and status.",
+    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total",
+               "HTTP requests that the Prometheus component handled, by handler and status.",
                "handler,code"),
-    METRIC_HIST_VEC(struct web_prometheus_stats, duration, "prometheus_http_request_duration_seconds",
-                    "Time that the Prometheus component took to handle an HTTP request.", "handler", prometheus_duration_bounds),
+    METRIC_HIST_VEC(struct web_prometheus_stats, duration,
+                    "prometheus_http_request_duration_seconds",
+                    "Time that the Prometheus component took to handle an HTTP request.", "handler",
+                    prometheus_duration_bounds),
     METRIC_HIST_VEC(struct web_prometheus_stats, size, "prometheus_http_response_size_bytes",
-                    "Length of the response bodies of the Prometheus component.", "handler", prometheus_size_bounds),
+                    "Length of the response bodies of the Prometheus component.", "handler",
+                    prometheus_size_bounds),
     METRIC(GAUGE, struct web_prometheus_stats, ready, "prometheus_ready",
            "1 while the Prometheus component can serve queries, 0 during startup and shutdown."),
 };
@@ -46,9 +53,11 @@ const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
 
 static struct str method_label(struct str method)
 {
-    static const struct str known[] = { STR_INIT("get"), STR_INIT("post"), STR_INIT("put"), STR_INIT("head"),
-                                        STR_INIT("delete"), STR_INIT("options"), STR_INIT("connect"),
-                                        STR_INIT("patch"), STR_INIT("trace"), STR_INIT("notify") };
+    static const struct str known[] = { STR_INIT("get"),     STR_INIT("post"),
+                                        STR_INIT("put"),     STR_INIT("head"),
+                                        STR_INIT("delete"),  STR_INIT("options"),
+                                        STR_INIT("connect"), STR_INIT("patch"),
+                                        STR_INIT("trace"),   STR_INIT("notify") };
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
         if (str_eq_nocase(method, known[i]))
             return known[i];
@@ -61,7 +70,8 @@ static struct web_call *web_call_of(struct api_call *c)
 }
 
 /* body: NULL if it is yet to be made. */
-static void measure(struct web *w, const struct web_call *c, struct str handler, const struct buf *body)
+static void measure(struct web *w, const struct web_call *c, struct str handler,
+                    const struct buf *body)
 {
     const struct str code = arena_printf(c->call.req->arena, "%d", c->call.res->status);
     const struct str values[3] = { handler, method_label(c->call.req->method), code };
@@ -70,8 +80,10 @@ static void measure(struct web *w, const struct web_call *c, struct str handler,
         histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
     if (!w->prometheus_stats.requests)
         return;
-    counter_add_shared(metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
-    histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values), stopwatch_seconds(c->watch));
+    counter_add_shared(
+        metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
+    histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values),
+                      stopwatch_seconds(c->watch));
     if (body)
         histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
 }
@@ -88,7 +100,9 @@ static void measured_finish(struct api_call *call)
         int left = atomic_fetch_sub(&w->gets, 1) - 1;
         gauge_set(&w->stats.in_flight, left);
     }
-    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count, STR("Content-Type")), STR("application/json")))
+    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
+                                                STR("Content-Type")),
+                                STR("application/json")))
         http_response_compress(call->req, call->res);
     c->finish(call);
 }
@@ -149,7 +163,9 @@ static void reload_done(struct api_ask *q)
     if (q->ok)
         api_answer_empty(c, 200);
     else
-        api_answer_error(c, 500, arena_printf(c->req->arena, "failed to reload config: %.*s", STR_ARG(err_text(&q->err))));
+        api_answer_error(c, 500,
+                         arena_printf(c->req->arena, "failed to reload config: %.*s",
+                                      STR_ARG(err_text(&q->err))));
 }
 
 static void handle_reload(struct api_call *c)
@@ -189,7 +205,8 @@ static void handle_healthy(struct api_call *c)
     if (asks_for_head(c))
         api_answer_empty(c, 200);
     else
-        answer_text(c, 200, web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
+        answer_text(c, 200,
+                    web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
 }
 
 static void handle_ready(struct api_call *c)
@@ -199,7 +216,8 @@ static void handle_ready(struct api_call *c)
     if (asks_for_head(c))
         api_answer_empty(c, w->ready(w->arg, &why) ? 200 : 503);
     else if (!w->ready(w->arg, &why))
-        answer_text(c, 503, why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
+        answer_text(c, 503,
+                    why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
     else
         answer_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
     buf_deinit(&why);
@@ -211,11 +229,16 @@ static void answer_plain_front(struct api_call *c)
     const struct web *w = web_call_of(c)->web;
     answer(c, 200, STR("text/html; charset=utf-8"),
            arena_printf(c->req->arena,
-                        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>tocsin</title></head><body>\n"
-                        "<h1>tocsin %.*s</h1>\n<p>This program was built without its pages (that needs npm and esbuild).</p>\n<ul>\n"
-                        "%s%s<li><a href=\"metrics\">own metrics</a></li>\n</ul>\n</body></html>\n", STR_ARG(w->version),
-                        w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a href=\"api/v2/silences\">silences</a>, "
-                                 "<a href=\"api/v2/status\">status</a></li>\n" : "",
+                        "<!doctype html>\n<html lang=\"en\"><head><meta "
+                        "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
+                        "<h1>tocsin %.*s</h1>\n<p>This program was built without its pages (that "
+                        "needs npm and esbuild).</p>\n<ul>\n"
+                        "%s%s<li><a href=\"metrics\">own metrics</a></li>\n</ul>\n</body></html>\n",
+                        STR_ARG(w->version),
+                        w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
+                                 "href=\"api/v2/silences\">silences</a>, "
+                                 "<a href=\"api/v2/status\">status</a></li>\n"
+                               : "",
                         w->v1 ? "<li><a href=\"api/v1/status/tsdb\">store</a></li>\n" : ""));
 }
 
@@ -238,9 +261,11 @@ static void handle_old_page(struct api_call *c)
 {
     struct str page = http_route_param(&c->route, STR("page"));
     const struct http_request *req = c->req;
-    http_answer_redirect(c->res, req, arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
-                                                   STR_ARG(page.n ? page : STR("query")), req->query.n ? "?" : "",
-                                                   STR_ARG(req->query)), 302);
+    http_answer_redirect(c->res, req,
+                         arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
+                                      STR_ARG(page.n ? page : STR("query")),
+                                      req->query.n ? "?" : "", STR_ARG(req->query)),
+                         302);
     api_finish(c);
 }
 
@@ -294,17 +319,19 @@ static void handle_nothing(struct api_call *c)
 static void handle_v1_gone(struct api_call *c)
 {
     answer(c, 410, STR("application/json"),
-           STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in version 0.16.0 and "
-               "is removed as of version 0.27.0 - please use the equivalent route in the v2 API\"}\n"));
+           STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
+               "version 0.16.0 and "
+               "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
+               "API\"}\n"));
 }
 
 /* ---- routes ---- */
 
 enum {
-    PROMETHEUS = 1,  /* only with that half */
+    PROMETHEUS = 1,   /* only with that half */
     ALERTS_ALONE = 2, /* only without it */
-    LIFECYCLE = 4,   /* only with it or with --web.enable-lifecycle */
-    EARLY = 8,       /* while the store is being opened, too */
+    LIFECYCLE = 4,    /* only with it or with --web.enable-lifecycle */
+    EARLY = 8,        /* while the store is being opened, too */
 };
 static const struct api_route routes[] = {
     { { "GET,HEAD", "/" }, handle_page, EARLY },
@@ -323,7 +350,9 @@ static const struct api_route routes[] = {
     { { "GET", "/graph" }, handle_old_page, 0 },
     { { "GET", "/classic/:page" }, handle_old_page, PROMETHEUS },
     { { "GET", "/new/:page" }, handle_old_page, PROMETHEUS },
-    { { "GET", "/api/v2/tocsin/session" }, api_get_session, 0 }, /* where /api/v2 itself is not there */
+    { { "GET", "/api/v2/tocsin/session" },
+      api_get_session,
+      0 }, /* where /api/v2 itself is not there */
     { { "GET", "/api/v2/tocsin/flags" }, handle_flags, 0 },
     { { "GET", "/favicon.ico" }, handle_nothing, 0 },
     { { "GET", "/metrics" }, handle_metrics, EARLY },
@@ -356,7 +385,8 @@ static bool is_there(const struct web *w, bool early, unsigned flags)
 }
 
 /* False: there is no such route, and the call is not answered. `early`: only those that do not need the halves. */
-static bool handle_found(struct web_call *c, struct str path, bool early, enum http_route_result *found)
+static bool handle_found(struct web_call *c, struct str path, bool early,
+                         enum http_route_result *found)
 {
     struct api_route there[ARRAY_LEN(routes)];
     struct http_routes table = HTTP_ROUTES(there);
@@ -382,12 +412,14 @@ static bool handle_found(struct web_call *c, struct str path, bool early, enum h
 
 static struct str v2_handler_label(struct str path)
 {
-    static const char *const known[] = { "/api/v2/alerts", "/api/v2/alerts/groups", "/api/v2/receivers",
-                                         "/api/v2/silences", "/api/v2/status" };
+    static const char *const known[] = { "/api/v2/alerts", "/api/v2/alerts/groups",
+                                         "/api/v2/receivers", "/api/v2/silences",
+                                         "/api/v2/status" };
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
         if (str_eq(path, str_c(known[i])))
             return str_c(known[i]);
-    return str_starts(path, STR("/api/v2/silence/")) ? STR("/api/v2/silence/{silenceID}") : STR_EMPTY;
+    return str_starts(path, STR("/api/v2/silence/")) ? STR("/api/v2/silence/{silenceID}")
+                                                     : STR_EMPTY;
 }
 
 static bool take_get_slot(struct web_call *c)
@@ -397,8 +429,9 @@ static bool take_get_slot(struct web_call *c)
     if (now > w->get_limit) {
         atomic_fetch_sub(&w->gets, 1);
         counter_add_shared(&w->stats.limit_exceeded, 1);
-        struct str text = arena_printf(c->call.req->arena,
-                                       "Limit of concurrent GET requests reached (%d), try again later.\n", w->get_limit);
+        struct str text = arena_printf(
+            c->call.req->arena, "Limit of concurrent GET requests reached (%d), try again later.\n",
+            w->get_limit);
         api_answer_error(&c->call, 503, text);
         return false;
     }
@@ -441,7 +474,8 @@ static bool path_of_target(const struct http_request *req, struct str *path)
     *path = req->path;
     if (str_starts(*path, STR("/")))
         return true;
-    if (!http_url_parse_request(req->arena, *path, &url, &ignored) || url.scheme.n == 0 || url.opaque.n)
+    if (!http_url_parse_request(req->arena, *path, &url, &ignored) || url.scheme.n == 0 ||
+        url.opaque.n)
         return false;
     http_url_escaped_path(&escaped, &url);
     *path = url.path.n ? arena_str_take(req->arena, &escaped) : STR("/");
@@ -453,7 +487,8 @@ static bool path_of_target(const struct http_request *req, struct str *path)
 static struct str cleaned(struct arena *a, struct str path)
 {
     struct str clean = http_path_clean(a, path);
-    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(a, "%.*s/", STR_ARG(clean)) : clean;
+    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(a, "%.*s/", STR_ARG(clean))
+                                                    : clean;
 }
 
 /* "/" beside a prefix is a route like any other: upstream has it for GET alone. */
@@ -461,7 +496,8 @@ static void lead_to_prefix(struct web_call *c)
 {
     static const struct api_route front[] = { { { "GET", "/" }, NULL, 0 } };
     struct api_call *call = &c->call;
-    enum http_route_result found = http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
+    enum http_route_result found =
+        http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
     if (found == HTTP_ROUTE_FOUND) {
         lead_to(call, 302, c->web->prefix);
         return;
@@ -515,7 +551,8 @@ static bool find_path(struct web_call *c, struct str *path)
 static bool comes_from_another_site(const struct web_call *c)
 {
     const struct http_request *req = c->call.req;
-    return c->call.user.n && !str_eq(req->method, STR("GET")) && !str_eq(req->method, STR("HEAD")) &&
+    return c->call.user.n && !str_eq(req->method, STR("GET")) &&
+           !str_eq(req->method, STR("HEAD")) &&
            str_eq(http_request_header(req, STR("Sec-Fetch-Site")), STR("cross-site"));
 }
 
@@ -531,18 +568,24 @@ static void handle_open(struct web_call *c)
         struct str path;
         void (*handle)(struct web_call *c, struct str path);
         bool runs;
-    } apis[] = { { STR("/api/v1"), handle_v1, w->v1 != NULL }, { STR("/api/v2"), handle_v2, w->api != NULL },
-                 { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
-                 { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules } }; /* Mimir's own prefix, which mimirtool asks for */
+    } apis[] = {
+        { STR("/api/v1"), handle_v1, w->v1 != NULL },
+        { STR("/api/v2"), handle_v2, w->api != NULL },
+        { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
+        { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules }
+    }; /* Mimir's own prefix, which mimirtool asks for */
     for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
         if (!apis[i].runs || !str_starts(path, apis[i].path))
             continue;
         if (path.n == apis[i].path.n) {
-            lead_to(&c->call, 307, arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
+            lead_to(
+                &c->call, 307,
+                arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
             return;
         }
         if (path.p[apis[i].path.n] == '/') {
-            c->call.base = arena_printf(c->call.req->arena, "%.*s%.*s", STR_ARG(w->prefix), STR_ARG(apis[i].path));
+            c->call.base = arena_printf(c->call.req->arena, "%.*s%.*s", STR_ARG(w->prefix),
+                                        STR_ARG(apis[i].path));
             apis[i].handle(c, path);
             return;
         }

@@ -38,8 +38,9 @@ uint32_t crc32c_portable(uint32_t crc, const void *p, size_t n)
     crc = ~crc;
     for (; n >= 8; n -= 8, at += 8) {
         uint32_t low = get_le32(at) ^ crc, high = get_le32(at + 4);
-        crc = tables[7][low & 0xFF] ^ tables[6][low >> 8 & 0xFF] ^ tables[5][low >> 16 & 0xFF] ^ tables[4][low >> 24] ^
-              tables[3][high & 0xFF] ^ tables[2][high >> 8 & 0xFF] ^ tables[1][high >> 16 & 0xFF] ^ tables[0][high >> 24];
+        crc = tables[7][low & 0xFF] ^ tables[6][low >> 8 & 0xFF] ^ tables[5][low >> 16 & 0xFF] ^
+              tables[4][low >> 24] ^ tables[3][high & 0xFF] ^ tables[2][high >> 8 & 0xFF] ^
+              tables[1][high >> 16 & 0xFF] ^ tables[0][high >> 24];
     }
     for (; n > 0; n--, at++)
         crc = crc >> 8 ^ tables[0][(crc ^ *at) & 0xFF];
@@ -47,7 +48,8 @@ uint32_t crc32c_portable(uint32_t crc, const void *p, size_t n)
 }
 
 #if defined(__x86_64__)
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const void *p, size_t n)
+__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const void *p,
+                                                               size_t n)
 {
     const uint8_t *at = p;
     uint64_t wide = (uint32_t)~crc;

@@ -31,7 +31,9 @@ struct deflater {
 struct deflater *deflater_new(enum deflate_format format, int level)
 {
     struct deflater *d = MEM_NEW(struct deflater);
-    int rc = deflateInit2(&d->z, level, Z_DEFLATED, format == DEFLATE_GZIP ? WINDOW_GZIP : WINDOW_ZLIB, 8, Z_DEFAULT_STRATEGY);
+    int rc =
+        deflateInit2(&d->z, level, Z_DEFLATED, format == DEFLATE_GZIP ? WINDOW_GZIP : WINDOW_ZLIB,
+                     8, Z_DEFAULT_STRATEGY);
     ASSERT(rc == Z_OK);
     return d;
 }

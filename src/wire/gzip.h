@@ -14,7 +14,8 @@ MUST_CHECK bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, 
 enum deflate_format { DEFLATE_GZIP, DEFLATE_ZLIB };
 struct deflater;
 struct deflater *deflater_new(enum deflate_format format, int level);
-void deflater_write(struct deflater *d, struct str in, bool last, struct buf *out); /* all of `in` comes out; nothing after `last` */
+void deflater_write(struct deflater *d, struct str in, bool last,
+                    struct buf *out); /* all of `in` comes out; nothing after `last` */
 void deflater_free(struct deflater *d);
 
 #endif

@@ -36,7 +36,7 @@ static inline unsigned code_width(unsigned position)
 #define SLOT_BITS_MAX 14
 
 struct trie {
-    uint32_t edge[CODE_MAX + 1]; /* of each entry: parent code << 8 | last byte */
+    uint32_t edge[CODE_MAX + 1];       /* of each entry: parent code << 8 | last byte */
     uint16_t slot[1 << SLOT_BITS_MAX]; /* entries by the hash of their edge; 0 is a free slot */
     unsigned slot_bits;
 };
@@ -123,7 +123,7 @@ void lzw_encode(struct str in, struct buf *out)
 /* ---- decoding ---- */
 
 struct lzw_decoder {
-    size_t bit; /* offset of the next code in the input */
+    size_t bit;        /* offset of the next code in the input */
     unsigned position; /* of the next code; it stops growing once the dictionary is full */
     size_t budget_bytes;
     size_t text_at[POSITION_MAX + 3]; /* by position: offset of its text in the output buffer */

@@ -85,7 +85,8 @@ static size_t enter(struct msgpack_reader *r, uint8_t fix, uint8_t wide, size_t 
     if (!take_type(r, &type) || type == NIL)
         return 0;
     uint64_t count = type & 0x0F;
-    bool ok = (type & 0xF0) == fix || ((type == wide || type == wide + 1) && take_be(r, type == wide ? 2 : 4, &count));
+    bool ok = (type & 0xF0) == fix ||
+              ((type == wide || type == wide + 1) && take_be(r, type == wide ? 2 : 4, &count));
     if (ok && count <= r->rest.n / bytes_each)
         return (size_t)count;
     fail(r);
@@ -107,12 +108,19 @@ static bool length_field(uint8_t type, size_t *bytes)
 {
     switch (type) {
     case STR8:
-    case BIN8: *bytes = 1; return true;
+    case BIN8:
+        *bytes = 1;
+        return true;
     case RAW16:
-    case BIN16: *bytes = 2; return true;
+    case BIN16:
+        *bytes = 2;
+        return true;
     case RAW32:
-    case BIN32: *bytes = 4; return true;
-    default: return false;
+    case BIN32:
+        *bytes = 4;
+        return true;
+    default:
+        return false;
     }
 }
 

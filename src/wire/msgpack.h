@@ -30,10 +30,13 @@ struct msgpack_reader {
 };
 
 void msgpack_reader_init(struct msgpack_reader *r, struct str text);
-size_t msgpack_map(struct msgpack_reader *r);   /* enters a map: its number of pairs; 0 for nil and on error */
+size_t msgpack_map(
+    struct msgpack_reader *r); /* enters a map: its number of pairs; 0 for nil and on error */
 size_t msgpack_array(struct msgpack_reader *r); /* enters an array; as above */
-bool msgpack_str(struct msgpack_reader *r, struct str *s);   /* string or bytes; nil is empty with p == NULL */
-bool msgpack_u64(struct msgpack_reader *r, uint64_t max, uint64_t *v); /* more than max is an error */
+bool msgpack_str(struct msgpack_reader *r,
+                 struct str *s); /* string or bytes; nil is empty with p == NULL */
+bool msgpack_u64(struct msgpack_reader *r, uint64_t max,
+                 uint64_t *v); /* more than max is an error */
 bool msgpack_i64(struct msgpack_reader *r, int64_t *v);
 bool msgpack_bool(struct msgpack_reader *r, bool *v);
 bool msgpack_skip(struct msgpack_reader *r); /* any value */

@@ -75,7 +75,10 @@ static inline bool pb_next_bytes(struct pb_reader *r, uint32_t number, struct st
 
 /* For messages without lists: v[k] is the last field with number k, or zero and empty. False: damage; v has what came before. */
 bool pb_last_fields(struct str message, struct pb_field *v, size_t n);
-size_t pb_count(struct str message, uint32_t number); /* how many fields with this number it has, before the first that is damaged */
+size_t pb_count(
+    struct str message,
+    uint32_t
+        number); /* how many fields with this number it has, before the first that is damaged */
 
 /* The value in the field's declared type. */
 static inline uint64_t pb_u64(const struct pb_field *f)

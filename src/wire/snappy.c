@@ -38,7 +38,8 @@ bool snappy_decode(struct str in, size_t limit_bytes, struct buf *out, struct er
     if (uvarint_read(in, &claimed) == 0 || claimed > UINT32_MAX)
         return err_set(err, ERR_INVALID, "snappy: corrupt input");
     if (claimed > limit_bytes)
-        return err_set(err, ERR_LIMIT, "snappy: decoded block of %llu bytes is larger than the limit of %zu",
+        return err_set(err, ERR_LIMIT,
+                       "snappy: decoded block of %llu bytes is larger than the limit of %zu",
                        (unsigned long long)claimed, limit_bytes);
     size_t n = (size_t)claimed;
     buf_reserve(out, n);

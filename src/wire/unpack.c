@@ -60,7 +60,8 @@ void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, siz
         ASSERT(u->zstd);
         ZSTD_DCtx_reset(u->zstd, ZSTD_reset_session_only);
     } else {
-        int bits = packings[packing].window_bits, rc = u->z.state ? inflateReset2(&u->z, bits) : inflateInit2(&u->z, bits);
+        int bits = packings[packing].window_bits,
+            rc = u->z.state ? inflateReset2(&u->z, bits) : inflateInit2(&u->z, bits);
         ASSERT(rc == Z_OK);
     }
 }
@@ -85,27 +86,32 @@ static struct step zstd_step(ZSTD_DCtx *d, struct str in, char *out, size_t room
     ZSTD_inBuffer from = { in.p, in.n, 0 };
     ZSTD_outBuffer to = { out, room, 0 };
     size_t rc = ZSTD_decompressStream(d, &to, &from);
-    return (struct step){ from.pos, to.pos, rc == 0, ZSTD_isError(rc) ? ZSTD_getErrorName(rc) : NULL };
+    return (struct step){ from.pos, to.pos, rc == 0,
+                          ZSTD_isError(rc) ? ZSTD_getErrorName(rc) : NULL };
 }
 
 static bool check(const struct unpacker *u, const struct step *s, struct err *err)
 {
     const char *name = packings[u->packing].name;
     if (u->written > u->limit_bytes)
-        return err_set(err, ERR_LIMIT, "%s: decoded size is larger than the limit of %zu bytes", name, u->limit_bytes);
+        return err_set(err, ERR_LIMIT, "%s: decoded size is larger than the limit of %zu bytes",
+                       name, u->limit_bytes);
     if (s->fault)
         return err_set(err, ERR_INVALID, "%s: %s", name, s->fault);
-    return s->ended || s->read + s->written > 0 || err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
+    return s->ended || s->read + s->written > 0 ||
+           err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
 }
 
-enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out, struct err *err)
+enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out,
+                                 struct err *err)
 {
     for (size_t moved = 0; moved < slice_bytes;) {
         size_t left = u->limit_bytes - u->written, room = left < STEP_BYTES ? left + 1 : STEP_BYTES;
         struct str in = str_sub(u->rest, 0, STEP_BYTES);
         buf_reserve(out, room);
         char *to = out->p + out->n;
-        struct step s = u->packing == PACKING_ZSTD ? zstd_step(u->zstd, in, to, room) : zlib_step(&u->z, in, to, room);
+        struct step s = u->packing == PACKING_ZSTD ? zstd_step(u->zstd, in, to, room)
+                                                   : zlib_step(&u->z, in, to, room);
         to[s.written] = 0;
         out->n += s.written;
         u->written += s.written;

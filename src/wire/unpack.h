@@ -19,6 +19,7 @@ void unpacker_free(struct unpacker *u); /* NULL is fine */
 void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, size_t limit_bytes);
 /* Appends to `out` until about slice_bytes were read or written; SIZE_MAX: to the end. UNPACK_FAILED: ERR_LIMIT if the text is longer than
  * limit_bytes, else ERR_INVALID; all that was appended since the beginning is taken back. */
-enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out, struct err *err);
+enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out,
+                                 struct err *err);
 
 #endif

@@ -50,7 +50,8 @@ void zstd_encode(struct str in, int level, struct buf *out)
 {
     size_t bound = ZSTD_compressBound(in.n);
     buf_reserve(out, bound);
-    size_t n = ZSTD_compressCCtx(contexts_of_thread()->c, out->p + out->n, bound, in.p, in.n, level);
+    size_t n =
+        ZSTD_compressCCtx(contexts_of_thread()->c, out->p + out->n, bound, in.p, in.n, level);
     ASSERT(!ZSTD_isError(n));
     out->n += n;
     out->p[out->n] = 0;

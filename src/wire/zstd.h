@@ -13,7 +13,8 @@ MUST_CHECK bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, 
 /* A frame that is written in pieces. One owner. */
 struct zstd_packer;
 struct zstd_packer *zstd_packer_new(int level);
-void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct buf *out); /* all of `in` comes out */
+void zstd_packer_write(struct zstd_packer *z, struct str in, bool last,
+                       struct buf *out); /* all of `in` comes out */
 void zstd_packer_free(struct zstd_packer *z);
 
 #endif

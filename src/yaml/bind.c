@@ -48,17 +48,18 @@ static size_t recorded(const struct binding *b)
     return b->type_errors_count + b->type_errors_dropped;
 }
 
-enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node, const char *go_type)
+enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
+                                 const char *go_type)
 {
     struct str tag = node->tag.n ? node->tag : str_c(yaml_kind_name(node->kind));
     if (node->kind == YAML_SEQUENCE || node->kind == YAML_MAPPING)
         record(b, "line %u: cannot unmarshal %.*s into %s", node->line, STR_ARG(tag), go_type);
     else if (node->text.n > 10)
-        record(b, "line %u: cannot unmarshal %.*s `%.*s...` into %s", node->line, STR_ARG(tag), 7, node->text.p,
-               go_type);
+        record(b, "line %u: cannot unmarshal %.*s `%.*s...` into %s", node->line, STR_ARG(tag), 7,
+               node->text.p, go_type);
     else
-        record(b, "line %u: cannot unmarshal %.*s `%.*s` into %s", node->line, STR_ARG(tag), STR_ARG(node->text),
-               go_type);
+        record(b, "line %u: cannot unmarshal %.*s `%.*s` into %s", node->line, STR_ARG(tag),
+               STR_ARG(node->text), go_type);
     return BIND_TYPE_ERROR;
 }
 
@@ -86,7 +87,8 @@ static enum bind_result fail_at(struct binding *b, const struct yaml_node *node)
 struct bind_quoted bind_quote(struct str s)
 {
     struct bind_quoted q;
-    snprintf(q.text, sizeof q.text, "%.*s", BIND_QUOTE_MAX - 1, go_quoted(str_sub(s, 0, BIND_QUOTE_MAX)).text);
+    snprintf(q.text, sizeof q.text, "%.*s", BIND_QUOTE_MAX - 1,
+             go_quoted(str_sub(s, 0, BIND_QUOTE_MAX)).text);
     return q;
 }
 
@@ -131,8 +133,8 @@ static bool is_collection(const struct yaml_node *node)
     return node->kind == YAML_SEQUENCE || node->kind == YAML_MAPPING;
 }
 
-static enum bind_result read_text(struct binding *b, const struct yaml_node *node, const char *go_type,
-                                  struct str *out)
+static enum bind_result read_text(struct binding *b, const struct yaml_node *node,
+                                  const char *go_type, struct str *out)
 {
     if (is_collection(node))
         return bind_type_error(b, node, go_type);
@@ -145,8 +147,8 @@ enum bind_result bind_read_str(struct binding *b, const struct yaml_node *node, 
     return read_text(b, node, "string", out);
 }
 
-static enum bind_result read_strs(struct binding *b, const struct yaml_node *node, const char *go_type,
-                                  struct str_list *out)
+static enum bind_result read_strs(struct binding *b, const struct yaml_node *node,
+                                  const char *go_type, struct str_list *out)
 {
     if (bind_is_null(node)) {
         *out = (struct str_list){ 0 };
@@ -163,7 +165,8 @@ static enum bind_result read_strs(struct binding *b, const struct yaml_node *nod
     return n == node->n ? BIND_OK : BIND_TYPE_ERROR;
 }
 
-enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node, struct str_list *out)
+enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node,
+                                struct str_list *out)
 {
     return read_strs(b, node, "[]string", out);
 }
@@ -176,19 +179,21 @@ static enum bind_result read_bool(struct binding *b, const struct yaml_node *nod
     return BIND_OK;
 }
 
-static enum bind_result read_i64(struct binding *b, const struct yaml_node *node, const char *go_type, int64_t *out)
+static enum bind_result read_i64(struct binding *b, const struct yaml_node *node,
+                                 const char *go_type, int64_t *out)
 {
     if (node->kind == YAML_INT && !node->is_u64)
         *out = node->i;
-    else if (node->kind == YAML_FLOAT && node->f < 9223372036854775808.0 && node->f >= -9223372036854775808.0)
+    else if (node->kind == YAML_FLOAT && node->f < 9223372036854775808.0 &&
+             node->f >= -9223372036854775808.0)
         *out = (int64_t)node->f;
     else
         return bind_type_error(b, node, go_type);
     return BIND_OK;
 }
 
-static enum bind_result read_u64(struct binding *b, const struct yaml_node *node, const char *go_type,
-                                 uint64_t *out)
+static enum bind_result read_u64(struct binding *b, const struct yaml_node *node,
+                                 const char *go_type, uint64_t *out)
 {
     if (node->kind == YAML_INT && node->is_u64)
         *out = node->u;
@@ -201,7 +206,8 @@ static enum bind_result read_u64(struct binding *b, const struct yaml_node *node
     return BIND_OK;
 }
 
-static enum bind_result read_f64(struct binding *b, const struct yaml_node *node, const char *go_type, double *out)
+static enum bind_result read_f64(struct binding *b, const struct yaml_node *node,
+                                 const char *go_type, double *out)
 {
     if (node->kind != YAML_INT && node->kind != YAML_FLOAT)
         return bind_type_error(b, node, go_type);
@@ -212,11 +218,14 @@ static enum bind_result read_f64(struct binding *b, const struct yaml_node *node
 static enum bind_result read_go_ns(struct binding *b, const struct yaml_node *node, int64_t *out)
 {
     if (node->kind == YAML_STRING)
-        return go_duration_read(node->text, false, out, &(struct str){ 0 }) == GO_DURATION_OK ? BIND_OK : bind_type_error(b, node, "time.Duration");
+        return go_duration_read(node->text, false, out, &(struct str){ 0 }) == GO_DURATION_OK
+                   ? BIND_OK
+                   : bind_type_error(b, node, "time.Duration");
     return read_i64(b, node, "time.Duration", out);
 }
 
-static enum bind_result read_enum(struct binding *b, const struct bind *f, const struct yaml_node *node, int *out)
+static enum bind_result read_enum(struct binding *b, const struct bind *f,
+                                  const struct yaml_node *node, int *out)
 {
     struct str text = STR_EMPTY;
     enum bind_result r = read_text(b, node, f->go_type ? f->go_type : "string", &text);
@@ -258,7 +267,8 @@ struct map_walk {
 };
 
 /* Room for the mapping's entries behind a copy of the n that the map has already. */
-static void *map_walk_begin(struct binding *b, struct map_walk *w, const void *entries, size_t n, size_t size)
+static void *map_walk_begin(struct binding *b, struct map_walk *w, const void *entries, size_t n,
+                            size_t size)
 {
     char *v = arena_alloc_array(b->arena, n + w->node->n, size);
     if (n)
@@ -289,8 +299,8 @@ static bool map_walk_accept(struct binding *b, struct map_walk *w)
     return false;
 }
 
-enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node, const char *go_type,
-                                   struct str_map *out)
+enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
+                                   const char *go_type, struct str_map *out)
 {
     size_t before = recorded(b);
     if (node->kind != YAML_MAPPING)
@@ -309,8 +319,8 @@ enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *no
     return recorded(b) == before ? BIND_OK : BIND_TYPE_ERROR;
 }
 
-static enum bind_result read_str_lists(struct binding *b, const struct yaml_node *node, const struct bind *f,
-                                       struct str_lists *out)
+static enum bind_result read_str_lists(struct binding *b, const struct yaml_node *node,
+                                       const struct bind *f, struct str_lists *out)
 {
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, f->go_type ? f->go_type : "map[string][]string");
@@ -411,8 +421,8 @@ static enum bind_result check_tree_map(struct binding *b, const struct yaml_node
     return r;
 }
 
-enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node, const char *go_type,
-                                const struct yaml_node **out)
+enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
+                                const char *go_type, const struct yaml_node **out)
 {
     if (!go_type) {
         *out = node;
@@ -439,8 +449,8 @@ enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
 
 /* ---- Scalars with hooks ---- */
 
-static enum bind_result read_scalar(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                    void *out)
+static enum bind_result read_scalar(struct binding *b, const struct bind *f,
+                                    const struct yaml_node *node, void *out)
 {
     const struct bind_scalar *s = f->scalar;
     if (bind_is_null(node)) {
@@ -450,14 +460,18 @@ static enum bind_result read_scalar(struct binding *b, const struct bind *f, con
     if (s->parse_node)
         return s->parse_node(b, node, out);
     struct str text;
-    enum bind_result r = read_text(b, node, f->go_type ? f->go_type : s->go_type ? s->go_type : "string", &text);
+    enum bind_result r = read_text(b, node,
+                                   f->go_type   ? f->go_type
+                                   : s->go_type ? s->go_type
+                                                : "string",
+                                   &text);
     if (r != BIND_OK)
         return r;
     return s->parse(b, text, out, &b->err) ? BIND_OK : fail_at(b, node);
 }
 
-static enum bind_result read_scalars(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                     void *object)
+static enum bind_result read_scalars(struct binding *b, const struct bind *f,
+                                     const struct yaml_node *node, void *object)
 {
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]string");
@@ -465,8 +479,8 @@ static enum bind_result read_scalars(struct binding *b, const struct bind *f, co
     bind_pointer_set(f, object, v);
     for (size_t i = 0; i < node->n; i++) {
         struct bind element = { .scalar = f->scalar };
-        enum bind_result r =
-            read_scalar(b, &element, node->items[i], v + f->scalar->size * *bind_count_at(f, object));
+        enum bind_result r = read_scalar(b, &element, node->items[i],
+                                         v + f->scalar->size * *bind_count_at(f, object));
         if (r == BIND_FAIL)
             return r;
         if (r == BIND_OK)
@@ -505,11 +519,11 @@ static void set_zero(const struct bind *f, void *object)
         *bind_count_at(f, object) = 0;
 }
 
-static enum bind_result read_into(struct binding *b, const struct bind_type *type, const struct yaml_node *node,
-                                  void *object);
+static enum bind_result read_into(struct binding *b, const struct bind_type *type,
+                                  const struct yaml_node *node, void *object);
 
-static enum bind_result read_pointer(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                     void *object)
+static enum bind_result read_pointer(struct binding *b, const struct bind *f,
+                                     const struct yaml_node *node, void *object)
 {
     void *p = bind_pointer_of(f, object);
     if (p)
@@ -519,8 +533,8 @@ static enum bind_result read_pointer(struct binding *b, const struct bind *f, co
     return bind_read_object(b, f->type, node, p);
 }
 
-static enum bind_result read_list(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                  void *object)
+static enum bind_result read_list(struct binding *b, const struct bind *f,
+                                  const struct yaml_node *node, void *object)
 {
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]config.plain");
@@ -529,14 +543,15 @@ static enum bind_result read_list(struct binding *b, const struct bind *f, const
     *bind_count_at(f, object) = node->n;
     for (size_t i = 0; i < node->n; i++)
         if (bind_read_object(b, f->type, node->items[i], v + i * f->type->size) == BIND_FAIL) {
-            b->field = arena_printf(b->arena, "[%zu]%s%.*s", i, b->field.n ? "." : "", STR_ARG(b->field));
+            b->field =
+                arena_printf(b->arena, "[%zu]%s%.*s", i, b->field.n ? "." : "", STR_ARG(b->field));
             return BIND_FAIL;
         }
     return BIND_OK;
 }
 
-static enum bind_result read_map(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                 void *object)
+static enum bind_result read_map(struct binding *b, const struct bind *f,
+                                 const struct yaml_node *node, void *object)
 {
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, f->go_type ? f->go_type : "map[string]config.plain");
@@ -564,13 +579,15 @@ static const char *go_type_of(const struct bind *f, const char *usual)
     return f->go_type ? f->go_type : f->secret ? "config.plain" : usual;
 }
 
-static enum bind_result read_field(struct binding *b, const struct bind *f, const struct yaml_node *node,
-                                   void *object)
+static enum bind_result read_field(struct binding *b, const struct bind *f,
+                                   const struct yaml_node *node, void *object)
 {
     void *at = bind_at(f, object);
     if (f->kind == BIND_KIND_OBJECT)
-        return (f->afresh || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node, at);
-    if (f->afresh || f->count_offset || bind_is_null(node)) /* a list replaces what a merge has brought */
+        return (f->afresh || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node,
+                                                                                at);
+    if (f->afresh || f->count_offset ||
+        bind_is_null(node)) /* a list replaces what a merge has brought */
         set_zero(f, object);
     if (bind_is_null(node))
         return BIND_OK;
@@ -601,7 +618,11 @@ static enum bind_result read_field(struct binding *b, const struct bind *f, cons
     case BIND_KIND_ENUM:
         return read_enum(b, f, node, at);
     case BIND_KIND_STRS:
-        return read_strs(b, node, f->go_type ? f->go_type : f->secret ? "[]config.Secret" : "[]string", at);
+        return read_strs(b, node,
+                         f->go_type  ? f->go_type
+                         : f->secret ? "[]config.Secret"
+                                     : "[]string",
+                         at);
     case BIND_KIND_STR_MAP:
         return bind_read_str_map(b, node, f->go_type ? f->go_type : "map[string]string", at);
     case BIND_KIND_STR_LISTS:
@@ -654,7 +675,8 @@ void bind_defaults(struct binding *b, const struct bind_type *type, void *object
 }
 
 /* The row of a key, the object it belongs to (an inlined one perhaps), and its number among all rows. */
-static const struct bind *find_field(const struct bind_type *type, struct str key, void **object, size_t *ordinal)
+static const struct bind *find_field(const struct bind_type *type, struct str key, void **object,
+                                     size_t *ordinal)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
         const struct bind *f = &type->fields[i];
@@ -699,7 +721,8 @@ static size_t distance(struct str a, struct str b)
     return rows[a.n % 3][b.n];
 }
 
-static void closest_field(const struct bind_type *type, struct str key, const char **best, size_t *best_distance)
+static void closest_field(const struct bind_type *type, struct str key, const char **best,
+                          size_t *best_distance)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
         const struct bind *f = &type->fields[i];
@@ -715,17 +738,19 @@ static void closest_field(const struct bind_type *type, struct str key, const ch
     }
 }
 
-static void unknown_key(struct binding *b, const struct bind_type *type, const struct yaml_node *key)
+static void unknown_key(struct binding *b, const struct bind_type *type,
+                        const struct yaml_node *key)
 {
     if (b->ignores_unknown)
         return;
-    record(b, "line %u: field %.*s not found in type %s", key->line, STR_ARG(key->text), type->name);
+    record(b, "line %u: field %.*s not found in type %s", key->line, STR_ARG(key->text),
+           type->name);
     const char *best = NULL;
     size_t best_distance = HINT_DISTANCE_MAX + 1;
     closest_field(type, key->text, &best, &best_distance);
     if (best && best_distance < key->text.n)
-        notice_add(b->notices, NOTICE_HINT, key->line, NULL, 0, "field %.*s: did you mean %s?", STR_ARG(key->text),
-                   best);
+        notice_add(b->notices, NOTICE_HINT, key->line, NULL, 0, "field %.*s: did you mean %s?",
+                   STR_ARG(key->text), best);
 }
 
 /* Which (row, merge group) came already. */
@@ -753,8 +778,8 @@ static void came_through(struct binding *b, const char *key)
     b->field = arena_printf(b->arena, "%s%s%.*s", key, between, STR_ARG(b->field));
 }
 
-static enum bind_result read_pairs(struct binding *b, const struct bind_type *type, const struct yaml_node *node,
-                                   void *object)
+static enum bind_result read_pairs(struct binding *b, const struct bind_type *type,
+                                   const struct yaml_node *node, void *object)
 {
     struct seen seen = { 0 };
     enum bind_result r = BIND_OK;
@@ -769,12 +794,15 @@ static enum bind_result read_pairs(struct binding *b, const struct bind_type *ty
         if (!f) {
             unknown_key(b, type, pair->key);
         } else if (seen_before(&seen, ordinal, pair->group)) {
-            record(b, "line %u: field %s already set in type %s", pair->key->line, f->key, type->name);
+            record(b, "line %u: field %s already set in type %s", pair->key->line, f->key,
+                   type->name);
         } else if (++seen.times[ordinal] > REPEATS_MAX) {
-            r = bind_fail(b, pair->key, "field %s is merged more than %d times", f->key, REPEATS_MAX);
+            r = bind_fail(b, pair->key, "field %s is merged more than %d times", f->key,
+                          REPEATS_MAX);
         } else {
             if (f->inactive)
-                notice_add(b->notices, NOTICE_INACTIVE, pair->key->line, NULL, 0, "%s: %s", f->key, f->inactive);
+                notice_add(b->notices, NOTICE_INACTIVE, pair->key->line, NULL, 0, "%s: %s", f->key,
+                           f->inactive);
             r = read_field(b, f, pair->value, owner);
             if (r == BIND_FAIL)
                 came_through(b, f->key);
@@ -796,8 +824,8 @@ static bool check_required(struct binding *b, const struct bind_type *type, cons
     return true;
 }
 
-enum bind_result bind_read_object(struct binding *b, const struct bind_type *type, const struct yaml_node *node,
-                                  void *object)
+enum bind_result bind_read_object(struct binding *b, const struct bind_type *type,
+                                  const struct yaml_node *node, void *object)
 {
     memset(object, 0, type->size);
     if (!bind_is_null(node) || type->null_defaults)
@@ -805,8 +833,8 @@ enum bind_result bind_read_object(struct binding *b, const struct bind_type *typ
     return read_into(b, type, node, object);
 }
 
-static enum bind_result read_into(struct binding *b, const struct bind_type *type, const struct yaml_node *node,
-                                  void *object)
+static enum bind_result read_into(struct binding *b, const struct bind_type *type,
+                                  const struct yaml_node *node, void *object)
 {
     if (type->line_offset)
         *(uint32_t *)(void *)((char *)object + type->line_offset) = node->line;
@@ -830,8 +858,8 @@ static enum bind_result read_into(struct binding *b, const struct bind_type *typ
     return BIND_OK;
 }
 
-bool bind_document(struct binding *b, const struct bind_type *type, const struct yaml_node *root, void *object,
-                   struct err *err)
+bool bind_document(struct binding *b, const struct bind_type *type, const struct yaml_node *root,
+                   void *object, struct err *err)
 {
     b->err = (struct err){ 0 };
     b->field = STR_EMPTY;

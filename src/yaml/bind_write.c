@@ -247,7 +247,8 @@ static void emit_value(struct yaml_emitter *e, const struct bind *f, const void 
 /* What Go holds as a pointer or an interface: shown as null where it is shown in any case. */
 static bool is_nil(const struct bind *f, const void *object)
 {
-    return (f->kind == BIND_KIND_TREE || f->kind == BIND_KIND_POINTER || f->kind == BIND_KIND_TRISTATE) &&
+    return (f->kind == BIND_KIND_TREE || f->kind == BIND_KIND_POINTER ||
+            f->kind == BIND_KIND_TRISTATE) &&
            bind_field_is_zero(f, object);
 }
 

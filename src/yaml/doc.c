@@ -83,7 +83,8 @@ static bool fail_syntax(struct composer *c)
 }
 
 /* go-yaml parses a document completely before it looks at what it means. */
-static bool PRINTF_LIKE(3, 4) object_later(struct composer *c, const struct yaml_node *at, const char *fmt, ...)
+static bool PRINTF_LIKE(3, 4)
+    object_later(struct composer *c, const struct yaml_node *at, const char *fmt, ...)
 {
     if (c->later.code != ERR_NONE)
         return true;
@@ -194,10 +195,12 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
     struct composed *n = map_get(&c->anchors, name);
     uint32_t line = (uint32_t)ev->start_mark.line + 1;
     if (!n)
-        return err_set_at(c->err, ERR_INVALID, line, 0, "yaml: unknown anchor '%.*s' referenced", STR_ARG(name));
+        return err_set_at(c->err, ERR_INVALID, line, 0, "yaml: unknown anchor '%.*s' referenced",
+                          STR_ARG(name));
     if (n->open) {
         *out = new_node(c, ev); /* in its place, until the end */
-        return *out && object_later(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself", STR_ARG(name));
+        return *out && object_later(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself",
+                                    STR_ARG(name));
     }
     *out = n;
     return charge_alias(c, n->size);
@@ -206,8 +209,9 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
 static bool decode_binary(struct composer *c, struct yaml_node *n)
 {
     struct buf b = { 0 };
-    bool ok = base64_decode(n->text, BASE64_STD, &b) ? copy_text(c, buf_view(&b), &n->text)
-                                                     : object_later(c, n, "yaml: !!binary value contains invalid base64 data");
+    bool ok = base64_decode(n->text, BASE64_STD, &b)
+                  ? copy_text(c, buf_view(&b), &n->text)
+                  : object_later(c, n, "yaml: !!binary value contains invalid base64 data");
     buf_deinit(&b);
     return ok;
 }
@@ -236,8 +240,8 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
             n->kind = YAML_FLOAT;
             return true;
         }
-        return object_later(c, n, "yaml: cannot decode %s `%.*s` as a %.*s", yaml_kind_name(n->kind),
-                            STR_ARG(n->text), STR_ARG(n->tag));
+        return object_later(c, n, "yaml: cannot decode %s `%.*s` as a %.*s",
+                            yaml_kind_name(n->kind), STR_ARG(n->text), STR_ARG(n->tag));
     }
     return true; /* !!str and everything that is not ours: the text */
 }
@@ -245,7 +249,8 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
 /* False: nothing to mark, or the text has marks of its own. */
 static bool mark_escapes(struct str text, struct buf *out)
 {
-    if (!(str_contains(text, STR("\\'")) || str_contains(text, STR("\\/"))) || str_contains(text, ESCAPE_MARK))
+    if (!(str_contains(text, STR("\\'")) || str_contains(text, STR("\\/"))) ||
+        str_contains(text, ESCAPE_MARK))
         return false;
     for (size_t i = 0; i < text.n; i++) {
         struct str two = str_sub(text, i, 2);
@@ -268,7 +273,8 @@ static struct str unmark_escapes(const yaml_event_t *ev)
         bool mark = str_starts(str_from(text, i), ESCAPE_MARK);
         if (!mark)
             p[n++] = p[i];
-        else if (ev->data.scalar.style != YAML_DOUBLE_QUOTED_SCALAR_STYLE && !str_starts(str_from(text, i + ESCAPE_MARK.n), STR("/")))
+        else if (ev->data.scalar.style != YAML_DOUBLE_QUOTED_SCALAR_STYLE &&
+                 !str_starts(str_from(text, i + ESCAPE_MARK.n), STR("/")))
             p[n++] = '\\';
         i += mark ? ESCAPE_MARK.n - 1 : 0;
     }
@@ -280,7 +286,9 @@ static bool compose_scalar(struct composer *c, const yaml_event_t *ev, struct co
     struct composed *n = new_node(c, ev);
     if (!n)
         return false;
-    struct str text = c->marked ? unmark_escapes(ev) : str_of((const char *)ev->data.scalar.value, ev->data.scalar.length);
+    struct str text = c->marked
+                          ? unmark_escapes(ev)
+                          : str_of((const char *)ev->data.scalar.value, ev->data.scalar.length);
     if (!copy_text(c, text, &n->node.text) || !remember_anchor(c, ev->data.scalar.anchor, n))
         return false;
     n->node.quoted = ev->data.scalar.style != YAML_PLAIN_SCALAR_STYLE;
@@ -294,7 +302,8 @@ static bool compose_scalar(struct composer *c, const yaml_event_t *ev, struct co
     return true;
 }
 
-static void push_item(struct composer *c, const struct composed *key, const struct composed *value, uint32_t group)
+static void push_item(struct composer *c, const struct composed *key, const struct composed *value,
+                      uint32_t group)
 {
     MEM_RESERVE(c->items, c->items_capacity, c->items_count + 1);
     c->items[c->items_count++] = (struct item){ key, value, group };
@@ -360,7 +369,8 @@ static bool merge(struct composer *c, struct composed *n, const struct yaml_node
     for (size_t i = 0; ok && i < value->n; i++)
         ok = value->items[i]->kind == YAML_MAPPING;
     if (!ok)
-        return object_later(c, value, "yaml: map merge requires map or sequence of maps as the value");
+        return object_later(c, value,
+                            "yaml: map merge requires map or sequence of maps as the value");
     for (size_t i = value->n; ok && i-- > 0;) /* backwards: earlier ones take precedence */
         ok = merge_mapping(c, n, value->items[i]);
     return ok;
@@ -448,9 +458,11 @@ static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out)
     ASSERT(ev->type == YAML_SEQUENCE_START_EVENT || ev->type == YAML_MAPPING_START_EVENT);
     if (c->depth >= YAML_DEPTH_MAX)
         return err_set_at(c->err, ERR_LIMIT, (uint32_t)ev->start_mark.line + 1, 0,
-                          "yaml: line %zu: exceeded max depth of %d", ev->start_mark.line + 1, YAML_DEPTH_MAX);
+                          "yaml: line %zu: exceeded max depth of %d", ev->start_mark.line + 1,
+                          YAML_DEPTH_MAX);
     c->depth++;
-    bool ok = ev->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(c, ev, out) : compose_mapping(c, ev, out);
+    bool ok = ev->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(c, ev, out)
+                                                    : compose_mapping(c, ev, out);
     c->depth--;
     return ok;
 }
@@ -464,7 +476,8 @@ static bool check_version(struct composer *c, const yaml_event_t *start)
     size_t line = start->start_mark.line;
     if (line == 0)
         return err_set_at(c->err, ERR_INVALID, 1, 0, "yaml: found incompatible YAML document");
-    return err_set_at(c->err, ERR_INVALID, (uint32_t)line, 0, "yaml: line %zu: found incompatible YAML document", line);
+    return err_set_at(c->err, ERR_INVALID, (uint32_t)line, 0,
+                      "yaml: line %zu: found incompatible YAML document", line);
 }
 
 /* stream start, document start, the node, document end; what follows is not looked at. */
@@ -506,10 +519,13 @@ static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, stru
 {
     doc->root = NULL;
     doc->goes_on = false;
-    arena_init(&doc->arena, ARENA_BYTES_BASE + ARENA_BYTES_PER_BYTE * (text.n < YAML_BYTES_MAX ? text.n : 0));
+    arena_init(&doc->arena,
+               ARENA_BYTES_BASE + ARENA_BYTES_PER_BYTE * (text.n < YAML_BYTES_MAX ? text.n : 0));
     if (text.n > YAML_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "yaml: document is larger than %d bytes", YAML_BYTES_MAX);
-    struct composer c = { .arena = &doc->arena, .err = err, .next_group = 1, .merges_yield = merges_yield };
+    struct composer c = {
+        .arena = &doc->arena, .err = err, .next_group = 1, .merges_yield = merges_yield
+    };
     c.alias_budget = ALIAS_NODES_BASE + (uint64_t)text.n * ALIAS_NODES_PER_BYTE;
     if (c.alias_budget > ALIAS_NODES_MAX)
         c.alias_budget = ALIAS_NODES_MAX;

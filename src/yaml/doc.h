@@ -14,7 +14,16 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum yaml_kind { YAML_NULL, YAML_BOOL, YAML_INT, YAML_FLOAT, YAML_TIMESTAMP, YAML_STRING, YAML_SEQUENCE, YAML_MAPPING };
+enum yaml_kind {
+    YAML_NULL,
+    YAML_BOOL,
+    YAML_INT,
+    YAML_FLOAT,
+    YAML_TIMESTAMP,
+    YAML_STRING,
+    YAML_SEQUENCE,
+    YAML_MAPPING
+};
 
 struct yaml_node;
 struct yaml_pair {
@@ -30,14 +39,14 @@ struct yaml_node {
     bool b;                /* YAML_BOOL */
     int64_t i;             /* YAML_INT that fits; else u */
     uint64_t u;
-    bool is_u64;           /* integer above INT64_MAX, in u */
-    double f;              /* YAML_FLOAT, and YAML_INT as a float */
-    size_t n;              /* children or pairs */
+    bool is_u64;                    /* integer above INT64_MAX, in u */
+    double f;                       /* YAML_FLOAT, and YAML_INT as a float */
+    size_t n;                       /* children or pairs */
     const struct yaml_node **items; /* YAML_SEQUENCE */
     /* YAML_MAPPING: document order, a merged mapping's pairs in the place of its <<. Of equal keys the last one counts, as
      * in go-yaml v2; equal keys of one group are the duplicates that strict readers refuse. */
     const struct yaml_pair *pairs;
-    struct str tag;        /* explicit tag, empty if none */
+    struct str tag; /* explicit tag, empty if none */
 };
 
 #define YAML_BYTES_MAX (16 * 1024 * 1024)
@@ -55,8 +64,9 @@ MUST_CHECK bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *er
 MUST_CHECK bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err);
 void yaml_doc_deinit(struct yaml_doc *doc);
 
-const struct yaml_node *yaml_get(const struct yaml_node *map, struct str key); /* the last one; NULL if absent */
-const char *yaml_kind_name(enum yaml_kind kind);                               /* "!!str" ... */
+const struct yaml_node *yaml_get(const struct yaml_node *map,
+                                 struct str key); /* the last one; NULL if absent */
+const char *yaml_kind_name(enum yaml_kind kind);  /* "!!str" ... */
 
 /* What go-yaml v2 takes an unquoted, untagged text for. Fills kind, b, i, u, is_u64 and f of *out. */
 void yaml_resolve(struct str text, struct yaml_node *out);

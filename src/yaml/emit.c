@@ -87,8 +87,8 @@ void yaml_emit_list(struct yaml_emitter *e, bool flow)
     yaml_event_t ev;
     e->depth++;
     emit(e, &ev,
-         yaml_sequence_start_event_initialize(&ev, NULL, NULL, 1,
-                                              flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
+         yaml_sequence_start_event_initialize(
+             &ev, NULL, NULL, 1, flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
 }
 
 void yaml_emit_list_end(struct yaml_emitter *e)
@@ -99,14 +99,16 @@ void yaml_emit_list_end(struct yaml_emitter *e)
     emit(e, &ev, yaml_sequence_end_event_initialize(&ev));
 }
 
-static void emit_scalar(struct yaml_emitter *e, struct str s, const char *tag, yaml_scalar_style_t style)
+static void emit_scalar(struct yaml_emitter *e, struct str s, const char *tag,
+                        yaml_scalar_style_t style)
 {
     yaml_event_t ev;
     int implicit = tag == NULL;
     const char *text = s.n ? s.p : "";
     emit(e, &ev,
-         yaml_scalar_event_initialize(&ev, NULL, (const yaml_char_t *)tag, (const yaml_char_t *)text,
-                                      int_from_size(s.n), implicit, implicit, style));
+         yaml_scalar_event_initialize(&ev, NULL, (const yaml_char_t *)tag,
+                                      (const yaml_char_t *)text, int_from_size(s.n), implicit,
+                                      implicit, style));
 }
 
 /* ^[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\.[0-9_]*)?$ : other readers take it for a number. */
@@ -142,8 +144,10 @@ static void emit_binary(struct yaml_emitter *e, struct str s)
     struct buf text = { 0 }, b = { 0 };
     base64_encode(s, BASE64_STD, &text);
     for (size_t at = 0; at < text.n; at += line)
-        buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n", STR_ARG(str_sub(buf_view(&text), at, line)));
-    emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary", text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
+        buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n",
+                   STR_ARG(str_sub(buf_view(&text), at, line)));
+    emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary",
+                text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
     buf_deinit(&text);
     buf_deinit(&b);
 }

@@ -29,8 +29,8 @@ static bool copy(struct notices *ns, struct str s, struct str *out)
     return true;
 }
 
-void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line, const struct notice_field *fields,
-                size_t fields_count, const char *fmt, ...)
+void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
+                const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
 {
     if (!ns)
         return;

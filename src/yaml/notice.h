@@ -20,8 +20,8 @@
 enum notice_kind {
     NOTICE_INACTIVE, /* accepted, but this program does nothing with it */
     NOTICE_HINT,     /* "did you mean", beside an error */
-    NOTICE_PLACE,    /* where the error is that ended the load: upstream's words for it name no line */
-    NOTICE_WARNING,  /* valid, but probably not what is meant */
+    NOTICE_PLACE, /* where the error is that ended the load: upstream's words for it name no line */
+    NOTICE_WARNING, /* valid, but probably not what is meant */
 };
 
 struct notice_field {
@@ -30,7 +30,7 @@ struct notice_field {
 };
 struct notice {
     enum notice_kind kind;
-    uint32_t line;    /* in the file, from 1; 0: unknown */
+    uint32_t line; /* in the file, from 1; 0: unknown */
     struct str text;
     struct notice_field fields[NOTICE_FIELDS_MAX];
     size_t fields_count;
@@ -45,8 +45,9 @@ struct notices {
 void notices_init(struct notices *ns);
 void notices_deinit(struct notices *ns);
 /* Texts are copied. ns may be NULL: nothing happens. */
-void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line, const struct notice_field *fields,
-                size_t fields_count, const char *fmt, ...) PRINTF_LIKE(6, 7);
+void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
+                const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
+    PRINTF_LIKE(6, 7);
 /* "line 3: text key=value": one line, without the newline. */
 void notice_write(struct buf *out, const struct notice *n);
 

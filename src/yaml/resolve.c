@@ -70,16 +70,16 @@ static bool parse_zone(struct str *s)
     int hours, minutes;
     if (!cut_byte(s, '+') && !cut_byte(s, '-'))
         return false;
-    return cut_digits(s, 2, 2, &hours) && cut_byte(s, ':') && cut_digits(s, 2, 2, &minutes) && hours <= 24 &&
-           minutes <= 60;
+    return cut_digits(s, 2, 2, &hours) && cut_byte(s, ':') && cut_digits(s, 2, 2, &minutes) &&
+           hours <= 24 && minutes <= 60;
 }
 
 /* The four layouts that go-yaml tries: date, date and time with T, t (zone required) or a space (no zone). */
 static bool is_timestamp(struct str s)
 {
     int year, month, day, hour, minute, second;
-    if (!cut_digits(&s, 4, 4, &year) || !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &month) || !cut_byte(&s, '-') ||
-        !cut_digits(&s, 1, 2, &day))
+    if (!cut_digits(&s, 4, 4, &year) || !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &month) ||
+        !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &day))
         return false;
     if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
         return false;

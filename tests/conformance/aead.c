@@ -8,7 +8,8 @@
 enum { UNIT_HEAD_BYTES = 1 + AEAD_NONCE_BYTES };
 
 /* unit = version, nonce, ciphertext and tag. */
-static void check_unit(const char *what, struct aead *a, struct str unit, struct str aad, struct str plain)
+static void check_unit(const char *what, struct aead *a, struct str unit, struct str aad,
+                       struct str plain)
 {
     struct buf padded = { 0 }, opened = { 0 }, sealed = { 0 };
     if (unit.n < UNIT_HEAD_BYTES) {

@@ -19,7 +19,8 @@ static bool dump(struct str text, struct buf *out, struct err *err)
     config_dump(c, &shown);
     config_release(c);
     struct str rest = buf_view(&shown);
-    for (size_t at; (at = str_find(rest, STR(FOLDER))) != STR_NPOS; rest = str_from(rest, at + strlen(FOLDER))) {
+    for (size_t at; (at = str_find(rest, STR(FOLDER))) != STR_NPOS;
+         rest = str_from(rest, at + strlen(FOLDER))) {
         buf_str(out, str_sub(rest, 0, at));
         buf_c(out, "<dir>"); /* as the recordings have it */
     }

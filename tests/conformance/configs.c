@@ -43,7 +43,8 @@ static void run(const json_t *value, size_t line, void *arg)
         gists_carried += !ok && carried;
     }
     if (ok != valid)
-        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid", ok ? "was taken" : err.text);
+        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
+                    ok ? "was taken" : err.text);
     else if (!ok && !carried)
         shared_fail(path, "says \"%s\", not \"%.*s\"", err.text, STR_ARG(gist));
     else

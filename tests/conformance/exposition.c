@@ -45,7 +45,8 @@ static struct meta *meta_of(struct parsed *p, struct arena *a, struct str family
     return m;
 }
 
-static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed *out, struct err *err)
+static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed *out,
+                        struct err *err)
 {
     bool duplicate;
     struct labels ls, el;
@@ -69,7 +70,8 @@ static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed 
         out->samples = mem_realloc_array(out->samples, out->capacity, sizeof *out->samples);
     }
     struct shown *s = &out->samples[out->n++];
-    *s = (struct shown){ .labels = labels_copy(a, ls), .v = p->value, .has_t = p->has_t, .t = p->t };
+    *s =
+        (struct shown){ .labels = labels_copy(a, ls), .v = p->value, .has_t = p->has_t, .t = p->t };
     if (p->h) {
         s->histogram = true;
         s->count = (double)p->h->count;
@@ -82,8 +84,8 @@ static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed 
     return true;
 }
 
-static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struct arena *a, struct parsed *out,
-                  struct err *err)
+static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struct arena *a,
+                  struct parsed *out, struct err *err)
 {
     struct expfmt_parser p = { 0 };
     enum expfmt_entry entry = EXPFMT_COMMENT;
@@ -93,12 +95,21 @@ static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struc
     while (ok && (ok = expfmt_next(&p, &entry, err)) && entry != EXPFMT_END) {
         switch (entry) {
         case EXPFMT_SERIES:
-        case EXPFMT_HISTOGRAM: ok = take_series(&p, a, out, err); break;
-        case EXPFMT_TYPE: meta_of(out, a, p.family)->type = expfmt_type_text(p.type); break;
-        case EXPFMT_HELP: meta_of(out, a, p.family)->help = arena_str(a, p.meta); break;
-        case EXPFMT_UNIT: meta_of(out, a, p.family)->unit = arena_str(a, p.meta); break;
+        case EXPFMT_HISTOGRAM:
+            ok = take_series(&p, a, out, err);
+            break;
+        case EXPFMT_TYPE:
+            meta_of(out, a, p.family)->type = expfmt_type_text(p.type);
+            break;
+        case EXPFMT_HELP:
+            meta_of(out, a, p.family)->help = arena_str(a, p.meta);
+            break;
+        case EXPFMT_UNIT:
+            meta_of(out, a, p.family)->unit = arena_str(a, p.meta);
+            break;
         case EXPFMT_COMMENT:
-        case EXPFMT_END: break;
+        case EXPFMT_END:
+            break;
         }
     }
     expfmt_parser_deinit(&p);
@@ -122,7 +133,8 @@ static bool same_labels(const json_t *want, struct labels got)
         const char *text = json_string_value(value);
         if (text[0] == '<')
             continue; /* the target's */
-        if (!str_eq(labels_get(got, str_of(name, json_object_size(want) ? strlen(name) : 0)), shared_get_str(want, name)))
+        if (!str_eq(labels_get(got, str_of(name, json_object_size(want) ? strlen(name) : 0)),
+                    shared_get_str(want, name)))
             return false;
         n++;
     }
@@ -139,7 +151,8 @@ static bool find_sample(const struct parsed *p, const json_t *want)
             continue;
         if (t && (!s->has_t || s->t != json_integer_value(t)))
             continue;
-        if (h ? s->histogram && same_number(json_string_value(json_object_get(h, "count")), s->count) &&
+        if (h ? s->histogram &&
+                    same_number(json_string_value(json_object_get(h, "count")), s->count) &&
                     same_number(json_string_value(json_object_get(h, "sum")), s->sum)
               : same_number(json_string_value(json_object_get(want, "value")), s->v))
             return true;
@@ -156,7 +169,8 @@ static bool same_metadata(struct parsed *p, const json_t *want, const char **why
         for (size_t k = 0; k < p->metas_n; k++) {
             const struct meta *m = &p->metas[k];
             found |= str_eq(m->family, family) && str_eq(m->type, shared_get_str(w, "type")) &&
-                     str_eq(m->help, shared_get_str(w, "help")) && str_eq(m->unit, shared_get_str(w, "unit"));
+                     str_eq(m->help, shared_get_str(w, "help")) &&
+                     str_eq(m->unit, shared_get_str(w, "unit"));
         }
         if (!found) {
             *why = json_string_value(json_object_get(w, "metric"));
@@ -168,7 +182,8 @@ static bool same_metadata(struct parsed *p, const json_t *want, const char **why
 
 static const char *judge(const json_t *c, struct parsed *p, bool ok, const struct err *err)
 {
-    const json_t *expected = json_object_get(c, "expected"), *samples = json_object_get(expected, "samples");
+    const json_t *expected = json_object_get(c, "expected"),
+                 *samples = json_object_get(expected, "samples");
     const char *why = NULL;
     if (ok != json_is_true(json_object_get(expected, "ok")))
         return ok ? "is taken, should fail" : err->text;
@@ -204,7 +219,8 @@ static bool syntax_of(struct str content_type, enum expfmt_syntax *syntax)
 static bool only_native(const json_t *config)
 {
     return json_object_size(config) == 0 ||
-           (json_object_size(config) == 1 && json_is_true(json_object_get(config, "scrape_native_histograms")));
+           (json_object_size(config) == 1 &&
+            json_is_true(json_object_get(config, "scrape_native_histograms")));
 }
 
 /* Labels that met those of the target. */
@@ -231,9 +247,11 @@ static void run_case(const json_t *c, size_t line, void *arg)
     struct arena a;
     struct parsed p = { 0 };
     const json_t *config = json_object_get(c, "scrape_config");
-    buf_printf(&name, "%.*s %.*s", STR_ARG(shared_get_str(c, "id")), STR_ARG(shared_get_str(c, "note")));
-    if (!syntax_of(shared_get_str(c, "content_type"), &syntax) || !only_native(config) || conflicts(c) ||
-        shared_get_int(c, "http_status", 200) != 200 || json_object_get(c, "content_encoding")) {
+    buf_printf(&name, "%.*s %.*s", STR_ARG(shared_get_str(c, "id")),
+               STR_ARG(shared_get_str(c, "note")));
+    if (!syntax_of(shared_get_str(c, "content_type"), &syntax) || !only_native(config) ||
+        conflicts(c) || shared_get_int(c, "http_status", 200) != 200 ||
+        json_object_get(c, "content_encoding")) {
         /* The case is about HTTP or scrape options, not about the parser. */
     } else {
         if (json_object_get(c, "body"))

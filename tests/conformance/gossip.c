@@ -42,8 +42,10 @@ static void verdict(const char *what)
 static bool same_str(const json_t *fields, const char *key, struct str got)
 {
     const json_t *v = json_object_get(fields, key);
-    struct str want = json_is_string(v) ? str_of(json_string_value(v), json_string_length(v)) : STR_EMPTY;
-    return str_eq(got, want) || wrong("%s is \"%.*s\", should be \"%.*s\"", key, STR_ARG(got), STR_ARG(want));
+    struct str want =
+        json_is_string(v) ? str_of(json_string_value(v), json_string_length(v)) : STR_EMPTY;
+    return str_eq(got, want) ||
+           wrong("%s is \"%.*s\", should be \"%.*s\"", key, STR_ARG(got), STR_ARG(want));
 }
 
 static bool same_int(const json_t *fields, const char *key, int64_t got)
@@ -58,7 +60,8 @@ static bool same_bin(const json_t *fields, const char *key, struct str got, bool
     struct buf want = { 0 };
     bool ok = json_is_null(json_object_get(fields, key)) == nil || wrong("%s: nil or not", key);
     if (ok && !nil)
-        ok = (shared_unhex(shared_get_str(fields, key), &want) && str_eq(got, buf_view(&want))) || wrong("%s differs", key);
+        ok = (shared_unhex(shared_get_str(fields, key), &want) && str_eq(got, buf_view(&want))) ||
+             wrong("%s differs", key);
     buf_deinit(&want);
     return ok;
 }
@@ -99,9 +102,11 @@ static bool reencode = true;
 
 static bool check_node(const json_t *want, const struct msg_node *m)
 {
-    return same_ip(want, "Addr", str_of(m->addr.p, m->addr.n)) && same_int(want, "Incarnation", m->incarnation) &&
+    return same_ip(want, "Addr", str_of(m->addr.p, m->addr.n)) &&
+           same_int(want, "Incarnation", m->incarnation) &&
            same_bin(want, "Meta", m->meta, m->meta_nil) && same_str(want, "Name", m->name) &&
-           same_int(want, "Port", m->port) && same_int(want, "State", m->state) && same_vsn(want, m->vsn);
+           same_int(want, "Port", m->port) && same_int(want, "State", m->state) &&
+           same_vsn(want, m->vsn);
 }
 
 static bool check_parts(const json_t *want, struct str state)
@@ -129,16 +134,20 @@ static bool check_push_pull(struct str unit, const json_t *want)
         return wrong("push/pull header");
     at += used;
     msg_push_pull_encode(&again, &header);
-    bool ok = same_int(fields, "Nodes", header.nodes) && same_int(fields, "UserStateLen", header.user_state_bytes) &&
+    bool ok = same_int(fields, "Nodes", header.nodes) &&
+              same_int(fields, "UserStateLen", header.user_state_bytes) &&
               (header.join == shared_get_bool(fields, "Join", false) || wrong("Join"));
     for (size_t i = 0; ok && i < (size_t)header.nodes; i++) {
         struct msg_node m;
-        ok = msg_node_decode(str_from(unit, at), &m, &used) == MSG_OK && check_node(json_array_get(nodes, i), &m);
+        ok = msg_node_decode(str_from(unit, at), &m, &used) == MSG_OK &&
+             check_node(json_array_get(nodes, i), &m);
         at += used;
         if (ok && m.vsn.n == VSN_BYTES)
             msg_node_encode(&again, &m);
     }
-    ok = ok && ((int64_t)(unit.n - at) == header.user_state_bytes || wrong("%zu bytes of state", unit.n - at)) &&
+    ok = ok &&
+         ((int64_t)(unit.n - at) == header.user_state_bytes ||
+          wrong("%zu bytes of state", unit.n - at)) &&
          check_parts(json_object_get(want, "user_state"), str_from(unit, at)) &&
          (!reencode || same_bytes("push/pull", &again, str_sub(unit, 0, at)));
     buf_deinit(&again);
@@ -160,8 +169,10 @@ static bool check_user_part(struct str payload, const json_t *part)
 
 static bool check_message(uint8_t type, struct str unit, const json_t *want)
 {
-    static const char *const names[] = { "ping", "indirectPing", "ackResp", "suspect", "alive", "dead", "pushPull",
-                                         "compound", "user", "compress", "encrypt", "nackResp", "hasCrc", "err" };
+    static const char *const names[] = { "ping",   "indirectPing", "ackResp",  "suspect",
+                                         "alive",  "dead",         "pushPull", "compound",
+                                         "user",   "compress",     "encrypt",  "nackResp",
+                                         "hasCrc", "err" };
     const json_t *f = json_object_get(want, "fields");
     struct str body = str_from(unit, 1);
     struct buf again = { 0 };
@@ -171,24 +182,26 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     switch ((enum message_type)type) {
     case MSG_PING: {
         struct msg_ping m;
-        ok = msg_ping_decode(body, &m) && same_str(f, "Node", m.node) && same_int(f, "SeqNo", m.seq) &&
-             same_ip(f, "SourceAddr", m.source_addr) && same_str(f, "SourceNode", m.source_node) &&
-             same_int(f, "SourcePort", m.source_port);
+        ok = msg_ping_decode(body, &m) && same_str(f, "Node", m.node) &&
+             same_int(f, "SeqNo", m.seq) && same_ip(f, "SourceAddr", m.source_addr) &&
+             same_str(f, "SourceNode", m.source_node) && same_int(f, "SourcePort", m.source_port);
         msg_ping_encode(&again, &m);
         break;
     }
     case MSG_INDIRECT_PING: {
         struct msg_indirect_ping m;
-        ok = msg_indirect_ping_decode(body, &m) && same_str(f, "Node", m.node) && same_int(f, "SeqNo", m.seq) &&
-             same_ip(f, "SourceAddr", m.source_addr) && same_str(f, "SourceNode", m.source_node) &&
-             same_int(f, "SourcePort", m.source_port) && same_ip(f, "Target", m.target) &&
-             same_int(f, "Port", m.port) && m.nack == shared_get_bool(f, "Nack", false);
+        ok = msg_indirect_ping_decode(body, &m) && same_str(f, "Node", m.node) &&
+             same_int(f, "SeqNo", m.seq) && same_ip(f, "SourceAddr", m.source_addr) &&
+             same_str(f, "SourceNode", m.source_node) && same_int(f, "SourcePort", m.source_port) &&
+             same_ip(f, "Target", m.target) && same_int(f, "Port", m.port) &&
+             m.nack == shared_get_bool(f, "Nack", false);
         msg_indirect_ping_encode(&again, &m);
         break;
     }
     case MSG_ACK: {
         struct msg_ack m;
-        ok = msg_ack_decode(body, &m) && same_int(f, "SeqNo", m.seq) && same_bin(f, "Payload", m.payload, m.payload_nil);
+        ok = msg_ack_decode(body, &m) && same_int(f, "SeqNo", m.seq) &&
+             same_bin(f, "Payload", m.payload, m.payload_nil);
         msg_ack_encode(&again, &m);
         break;
     }
@@ -201,16 +214,16 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     case MSG_SUSPECT:
     case MSG_DEAD: {
         struct msg_accuse m;
-        ok = msg_accuse_decode(body, &m) && same_int(f, "Incarnation", m.incarnation) && same_str(f, "From", m.from) &&
-             same_str(f, "Node", m.node);
+        ok = msg_accuse_decode(body, &m) && same_int(f, "Incarnation", m.incarnation) &&
+             same_str(f, "From", m.from) && same_str(f, "Node", m.node);
         msg_accuse_encode(&again, (enum message_type)type, &m);
         break;
     }
     case MSG_ALIVE: {
         struct msg_alive m;
-        ok = msg_alive_decode(body, &m) && same_ip(f, "Addr", m.addr) && same_int(f, "Incarnation", m.incarnation) &&
-             same_bin(f, "Meta", m.meta, m.meta_nil) && same_str(f, "Node", m.node) && same_int(f, "Port", m.port) &&
-             same_vsn(f, m.vsn);
+        ok = msg_alive_decode(body, &m) && same_ip(f, "Addr", m.addr) &&
+             same_int(f, "Incarnation", m.incarnation) && same_bin(f, "Meta", m.meta, m.meta_nil) &&
+             same_str(f, "Node", m.node) && same_int(f, "Port", m.port) && same_vsn(f, m.vsn);
         if (m.vsn.n == VSN_BYTES)
             msg_alive_encode(&again, &m);
         break;
@@ -261,7 +274,8 @@ static bool check_compress(struct str unit, const json_t *want)
     if (msg_compress_decode(str_from(unit, 1), &algo, &packed, &used) != MSG_OK || algo != 0)
         return wrong("compress does not decode");
     bool ok = lzw_decode(packed, GOSSIP_STREAM_BYTES_MAX, &plain, &err) || wrong("LZW");
-    ok = ok && same_int(want, "buf_len", (int64_t)packed.n) && same_int(want, "plain_len", (int64_t)plain.n);
+    ok = ok && same_int(want, "buf_len", (int64_t)packed.n) &&
+         same_int(want, "plain_len", (int64_t)plain.n);
     if (ok) {
         lzw_encode(buf_view(&plain), &packed_again);
         msg_compress_encode(&again, buf_view(&packed_again));
@@ -276,7 +290,8 @@ static bool check_compress(struct str unit, const json_t *want)
 
 static bool check_compound(struct str unit, const json_t *want)
 {
-    const json_t *parts = json_object_get(want, "parts"), *lengths = json_object_get(want, "lengths");
+    const json_t *parts = json_object_get(want, "parts"),
+                 *lengths = json_object_get(want, "lengths");
     size_t n = (uint8_t)unit.p[1], at = 2 + 2 * n;
     bool ok = n == json_array_size(parts) || wrong("%zu parts", n);
     for (size_t i = 0; ok && i < n; i++) {
@@ -319,7 +334,7 @@ static size_t count_leaves(const json_t *want)
         return 1;
     size_t n = 0, i;
     const json_t *p;
-    json_array_foreach(parts, i, p)
+    json_array_foreach (parts, i, p)
         n += count_leaves(p);
     return n;
 }
@@ -327,13 +342,14 @@ static size_t count_leaves(const json_t *want)
 /* Test peers sent damaged units on purpose; their decoding says so. */
 static bool is_sound(const json_t *want)
 {
-    const json_t *parts = json_object_get(want, "parts"), *inner = json_object_get(want, "inner"), *p;
+    const json_t *parts = json_object_get(want, "parts"), *inner = json_object_get(want, "inner"),
+                 *p;
     size_t i;
     if (json_object_get(want, "garbage_on_purpose") || json_object_get(want, "undecodable") ||
         !shared_get_bool(want, "crc_ok", true) || shared_get_int(want, "trailing", 0) < 0 ||
         str_eq(shared_get_str(want, "type"), STR("empty")))
         return false;
-    json_array_foreach(parts, i, p)
+    json_array_foreach (parts, i, p)
         if (!is_sound(p))
             return false;
     return inner == NULL || is_sound(inner);
@@ -346,10 +362,13 @@ static void check_damaged(struct str packet)
     struct packet_walk walk = { .scratch = &scratch, .visit = collect, .arg = &parts };
     if (packet_open(&plain_seal, &scratch, packet, &plain) == UNSEAL_OK) {
         packet_walk(&walk, plain);
-        for (size_t i = 0; i < parts.count && !walk.bad; i++) { /* what is left must at least not be a message */
+        for (size_t i = 0; i < parts.count && !walk.bad;
+             i++) { /* what is left must at least not be a message */
             struct msg_ping ping;
             uint8_t type = (uint8_t)parts.bytes.p[0];
-            walk.bad = type > MSG_ERR || (type == MSG_PING && !msg_ping_decode(str_from(buf_view(&parts.bytes), 1), &ping));
+            walk.bad =
+                type > MSG_ERR ||
+                (type == MSG_PING && !msg_ping_decode(str_from(buf_view(&parts.bytes), 1), &ping));
         }
         (void)(walk.bad || wrong("damage is not seen"));
     }
@@ -371,7 +390,8 @@ static bool check_packet(struct str packet, const json_t *want)
     struct packet_parts parts = { 0 };
     struct packet_walk walk = { .scratch = &scratch, .visit = collect, .arg = &parts };
     packet_walk(&walk, plain);
-    bool ok = (!walk.bad && parts.count == count_leaves(inner)) || wrong("%zu messages", parts.count);
+    bool ok =
+        (!walk.bad && parts.count == count_leaves(inner)) || wrong("%zu messages", parts.count);
     if (ok && reencode) {
         struct buf joined = { 0 }, again = { 0 };
         packet_seal(&plain_seal, &scratch, &again, packet_parts_join(&parts, &joined), crc);
@@ -388,11 +408,11 @@ static void run_packets(void)
     json_t *index = shared_json("gossip/packets/index.json");
     size_t i;
     const json_t *e;
-    json_array_foreach(index, i, e)
-    {
+    json_array_foreach (index, i, e) {
         char path[256];
         struct buf file = { 0 }, hex = { 0 };
-        snprintf(path, sizeof path, "gossip/packets/%s", json_string_value(json_object_get(e, "file")));
+        snprintf(path, sizeof path, "gossip/packets/%s",
+                 json_string_value(json_object_get(e, "file")));
         if (shared_read(path, &file) && shared_unhex(shared_get_str(e, "hex"), &hex)) {
             if (str_eq(buf_view(&file), buf_view(&hex)))
                 (void)check_packet(buf_view(&file), json_object_get(e, "decoded"));
@@ -410,7 +430,8 @@ static void run_udp(const json_t *value, size_t line, void *arg)
 {
     struct buf packet = { 0 };
     char what[128];
-    snprintf(what, sizeof what, "%s:%zu %s", (const char *)arg, line, json_string_value(json_object_get(value, "kind")));
+    snprintf(what, sizeof what, "%s:%zu %s", (const char *)arg, line,
+             json_string_value(json_object_get(value, "kind")));
     if (shared_unhex(shared_get_str(value, "hex"), &packet))
         (void)check_packet(buf_view(&packet), json_object_get(value, "decoded"));
     else
@@ -441,7 +462,8 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
             (void)wrong("Alertmanager's own packet does not decode");
         if (from_upstream && parts.count > 0) {
             struct buf joined = { 0 }, again = { 0 };
-            packet_seal(&plain_seal, &scratch, &again, packet_parts_join(&parts, &joined), packet.p[0] == MSG_HAS_CRC);
+            packet_seal(&plain_seal, &scratch, &again, packet_parts_join(&parts, &joined),
+                        packet.p[0] == MSG_HAS_CRC);
             (void)same_bytes("packet", &again, buf_view(&packet));
             buf_deinit(&joined);
             buf_deinit(&again);
@@ -455,7 +477,8 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
 /* ---- streams ---------------------------------------------------------------------------------------------------------------------- */
 
 /* Reads the stream in pieces of `step` bytes. */
-static enum stream_result read_stream(struct stream_reader *r, const struct seal *s, struct str bytes, size_t step, bool accepted)
+static enum stream_result read_stream(struct stream_reader *r, const struct seal *s,
+                                      struct str bytes, size_t step, bool accepted)
 {
     enum stream_result result = STREAM_MORE;
     *r = (struct stream_reader){ .accepted = accepted };
@@ -476,8 +499,10 @@ static bool check_stream(struct str bytes, const json_t *want, bool accepted)
             continue;
         struct stream_reader r;
         enum stream_result result = read_stream(&r, &plain_seal, bytes, steps[i], accepted);
-        const json_t *inner = json_object_get(want, "inner") ? json_object_get(want, "inner") : want;
-        ok = (result == STREAM_DONE && check_unit(r.body, inner)) || wrong("not read in steps of %zu", steps[i]);
+        const json_t *inner =
+            json_object_get(want, "inner") ? json_object_get(want, "inner") : want;
+        ok = (result == STREAM_DONE && check_unit(r.body, inner)) ||
+             wrong("not read in steps of %zu", steps[i]);
         if (ok && i == 0 && r.unwrapped) {
             struct buf again = { 0 };
             stream_seal(&plain_seal, &scratch, &again, r.body, accepted);
@@ -489,7 +514,8 @@ static bool check_stream(struct str bytes, const json_t *want, bool accepted)
     return ok;
 }
 
-static void check_direction(const char *what, const char *side, struct str bytes, const json_t *want, bool accepted)
+static void check_direction(const char *what, const char *side, struct str bytes,
+                            const json_t *want, bool accepted)
 {
     char name[160];
     snprintf(name, sizeof name, "%s %s", what, side);
@@ -509,8 +535,10 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
         !shared_unhex(shared_get_str(value, "response_hex"), &response)) {
         shared_fail(what, "bad hex");
     } else {
-        check_direction(what, "request", buf_view(&request), json_object_get(value, "request"), true);
-        check_direction(what, "response", buf_view(&response), json_object_get(value, "response"), false);
+        check_direction(what, "request", buf_view(&request), json_object_get(value, "request"),
+                        true);
+        check_direction(what, "response", buf_view(&response), json_object_get(value, "response"),
+                        false);
     }
     buf_deinit(&request);
     buf_deinit(&response);
@@ -524,9 +552,11 @@ static void check_refusal(const char *what, struct str request, const json_t *re
     const json_t *err = json_object_get(json_object_get(response, "inner"), "fields");
     struct str text = shared_get_str(err, "Error");
     if (text.p != NULL)
-        (void)((result == STREAM_OUTER && str_eq(str_c(r.why), text)) || wrong("err is not \"%.*s\"", STR_ARG(text)));
+        (void)((result == STREAM_OUTER && str_eq(str_c(r.why), text)) ||
+               wrong("err is not \"%.*s\"", STR_ARG(text)));
     else
-        (void)(result == STREAM_BAD || result == STREAM_MORE || result == STREAM_LABEL || wrong("is taken"));
+        (void)(result == STREAM_BAD || result == STREAM_MORE || result == STREAM_LABEL ||
+               wrong("is taken"));
     verdict(what);
     stream_reader_deinit(&r);
 }
@@ -536,11 +566,11 @@ static void run_streams(void)
     json_t *index = shared_json("gossip/streams/index.json");
     size_t i;
     const json_t *e;
-    json_array_foreach(index, i, e)
-    {
+    json_array_foreach (index, i, e) {
         char name[128], path[256];
         struct buf request = { 0 }, response = { 0 };
-        const json_t *want = json_object_get(e, "request"), *answer = json_object_get(e, "response");
+        const json_t *want = json_object_get(e, "request"),
+                     *answer = json_object_get(e, "response");
         bool peer = json_object_get(e, "request_hex") != NULL, ok;
         snprintf(name, sizeof name, "%s", json_string_value(json_object_get(e, "name")));
         if (peer) {
@@ -579,7 +609,8 @@ static void run_large_state(void)
         struct stream_reader r;
         struct buf again = { 0 };
         enum stream_result result = read_stream(&r, &plain_seal, buf_view(&response), 1460, false);
-        (void)((result == STREAM_DONE && str_eq(r.body, buf_view(&plain))) || wrong("plain bytes differ"));
+        (void)((result == STREAM_DONE && str_eq(r.body, buf_view(&plain))) ||
+               wrong("plain bytes differ"));
         stream_seal(&plain_seal, &scratch, &again, buf_view(&plain), false);
         (void)same_bytes("large push/pull", &again, buf_view(&response));
         verdict("pushpull-large");
@@ -597,10 +628,12 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
     struct err err;
     char what[64];
     snprintf(what, sizeof what, "lzw:%zu", line);
-    if (!shared_unhex(shared_get_str(value, "plain_hex"), &plain) || !shared_unhex(shared_get_str(value, "lzw_hex"), &packed)) {
+    if (!shared_unhex(shared_get_str(value, "plain_hex"), &plain) ||
+        !shared_unhex(shared_get_str(value, "lzw_hex"), &packed)) {
         (void)wrong("bad hex");
     } else {
-        (void)((lzw_decode(buf_view(&packed), GOSSIP_STREAM_BYTES_MAX, &got, &err) && str_eq(buf_view(&got), buf_view(&plain))) ||
+        (void)((lzw_decode(buf_view(&packed), GOSSIP_STREAM_BYTES_MAX, &got, &err) &&
+                str_eq(buf_view(&got), buf_view(&plain))) ||
                wrong("decodes to something else"));
         buf_reset(&got);
         lzw_encode(buf_view(&plain), &got);
@@ -624,14 +657,16 @@ static void run_frame(const json_t *value, size_t line, void *arg)
     char what[64];
     snprintf(what, sizeof what, "tls_frames:%zu", line);
     bool packet = str_eq(shared_get_str(value, "kind"), STR("PACKET"));
-    if (!shared_unhex(shared_get_str(value, "hex"), &frame) || !shared_unhex(shared_get_str(value, "msg_hex"), &msg)) {
+    if (!shared_unhex(shared_get_str(value, "hex"), &frame) ||
+        !shared_unhex(shared_get_str(value, "msg_hex"), &msg)) {
         (void)wrong("bad hex");
     } else {
         for (size_t n = 0; n < frame.n; n++)
             if (tls_frame_read(str_of(frame.p, n), &f, &used, &reason) != TLS_FRAME_MORE)
                 (void)wrong("a part of %zu bytes is taken for a frame", n);
         enum tls_frame_result result = tls_frame_read(buf_view(&frame), &f, &used, &reason);
-        (void)((result == (packet ? TLS_FRAME_PACKET : TLS_FRAME_STREAM) && used == frame.n) || wrong("%s", reason));
+        (void)((result == (packet ? TLS_FRAME_PACKET : TLS_FRAME_STREAM) && used == frame.n) ||
+               wrong("%s", reason));
         (void)(str_eq(f.msg, buf_view(&msg)) || wrong("msg differs"));
         (void)same_str(value, "from_addr", f.from);
         if (packet && f.msg.n > 0)
@@ -664,13 +699,16 @@ static void fixed_nonce(void *arg, uint8_t nonce[12])
     memcpy(nonce, nonce_now, sizeof nonce_now);
 }
 
-static void check_crypt(const json_t *e, struct str key, unsigned version, struct str plain, struct str packet, struct str stream)
+static void check_crypt(const json_t *e, struct str key, unsigned version, struct str plain,
+                        struct str packet, struct str stream)
 {
     struct err err;
     struct str label = shared_get_str(e, "label");
     static const uint8_t other_key[32] = { 9, 9, 9 };
-    struct str keys[2] = { key, str_of((const char *)other_key, 32) }, swapped[2] = { keys[1], keys[0] };
-    struct gossip_keyring *ring = gossip_keyring_of(keys, 2, &err), *second = gossip_keyring_of(swapped, 2, &err),
+    struct str keys[2] = { key, str_of((const char *)other_key, 32) },
+               swapped[2] = { keys[1], keys[0] };
+    struct gossip_keyring *ring = gossip_keyring_of(keys, 2, &err),
+                          *second = gossip_keyring_of(swapped, 2, &err),
                           *alien = gossip_keyring_of(&keys[1], 1, &err);
     struct seal s = { .label = label, .keyring = ring, .nonce = fixed_nonce };
     struct buf unit = { 0 }, out = { 0 };
@@ -680,24 +718,29 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     /* Sealing gives the same bytes, of the version that is written. */
     size_t header = label.n ? 2 + label.n : 0;
     crypt_seal(&unit, ring, nonce_now, plain, label);
-    (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) || wrong("packet seals to other bytes"));
+    (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) ||
+           wrong("packet seals to other bytes"));
     buf_append(&aad, stream.p + header, 5);
     buf_str(&aad, label);
     buf_reset(&unit);
     crypt_seal(&unit, ring, nonce_now, plain, buf_view(&aad));
-    (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) || wrong("stream seals to other bytes"));
+    (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) ||
+           wrong("stream seals to other bytes"));
 
     /* Opening gives the plain bytes, with the right key in any place, and only with the right key and label. */
-    (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) || wrong("packet does not open"));
+    (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
+           wrong("packet does not open"));
     s.keyring = second;
     (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
            wrong("packet does not open with the second key"));
     s.keyring = alien;
-    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_CRYPT || wrong("packet opens with an alien key"));
+    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_CRYPT ||
+           wrong("packet opens with an alien key"));
     s.keyring = ring;
     (void)(packet_open(&s, &scratch, plain, &got) != UNSEAL_OK || wrong("a plain packet is taken"));
     s.label = STR("other");
-    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_LABEL || wrong("packet opens under another label"));
+    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_LABEL ||
+           wrong("packet opens under another label"));
     s.label = label;
 
     struct stream_reader r;
@@ -706,7 +749,8 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     (void)(str_eq(buf_view(&r.raw), plain) || wrong("stream opens to other bytes"));
     stream_reader_deinit(&r);
     s.keyring = alien;
-    (void)(read_stream(&r, &s, stream, 500, true) == STREAM_OUTER || wrong("stream opens with an alien key"));
+    (void)(read_stream(&r, &s, stream, 500, true) == STREAM_OUTER ||
+           wrong("stream opens with an alien key"));
     stream_reader_deinit(&r);
 
     /* Damage anywhere is seen, but for the version, which nothing authenticates. */
@@ -717,7 +761,8 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
         buf_reset(&out);
         buf_str(&out, packet);
         out.p[i] = (char)(out.p[i] ^ 1);
-        (void)(packet_open(&s, &scratch, buf_view(&out), &got) != UNSEAL_OK || wrong("damage at %zu is not seen", i));
+        (void)(packet_open(&s, &scratch, buf_view(&out), &got) != UNSEAL_OK ||
+               wrong("damage at %zu is not seen", i));
     }
     buf_deinit(&unit);
     buf_deinit(&out);
@@ -732,17 +777,18 @@ static void run_encryption(void)
     json_t *cases = shared_json("gossip/encryption_computed.json");
     size_t i;
     const json_t *e;
-    json_array_foreach(cases, i, e)
-    {
+    json_array_foreach (cases, i, e) {
         struct buf key = { 0 }, nonce = { 0 }, plain = { 0 }, packet = { 0 }, stream = { 0 };
         char what[64];
         snprintf(what, sizeof what, "encryption:%zu", i);
-        if (shared_unhex(shared_get_str(e, "key_hex"), &key) && shared_unhex(shared_get_str(e, "nonce_hex"), &nonce) &&
-            nonce.n == sizeof nonce_now && shared_unhex(shared_get_str(e, "plain_hex"), &plain) &&
-            shared_unhex(shared_get_str(e, "packet_hex"), &packet) && shared_unhex(shared_get_str(e, "stream_hex"), &stream)) {
+        if (shared_unhex(shared_get_str(e, "key_hex"), &key) &&
+            shared_unhex(shared_get_str(e, "nonce_hex"), &nonce) && nonce.n == sizeof nonce_now &&
+            shared_unhex(shared_get_str(e, "plain_hex"), &plain) &&
+            shared_unhex(shared_get_str(e, "packet_hex"), &packet) &&
+            shared_unhex(shared_get_str(e, "stream_hex"), &stream)) {
             memcpy(nonce_now, nonce.p, sizeof nonce_now);
-            check_crypt(e, buf_view(&key), (unsigned)shared_get_int(e, "version", 1), buf_view(&plain), buf_view(&packet),
-                        buf_view(&stream));
+            check_crypt(e, buf_view(&key), (unsigned)shared_get_int(e, "version", 1),
+                        buf_view(&plain), buf_view(&packet), buf_view(&stream));
         } else {
             (void)wrong("bad hex");
         }
@@ -765,7 +811,8 @@ int main(void)
                                        "gossip/refute-and-large-state/udp.jsonl" };
     static const char *const tcp[] = { "gossip/three-node/tcp.jsonl", "gossip/five-node/tcp.jsonl",
                                        "gossip/refute-and-large-state/tcp.jsonl" };
-    const size_t captures = shared_are_external() ? ARRAY_LEN(udp) : 1; /* Only the first is bundled. */
+    const size_t captures =
+        shared_are_external() ? ARRAY_LEN(udp) : 1; /* Only the first is bundled. */
     for (size_t i = 0; i < captures; i++) {
         char name[128];
         snprintf(name, sizeof name, "%s", udp[i]);

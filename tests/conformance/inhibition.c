@@ -3,14 +3,13 @@
 #include "lib/alert_world.h"
 #include "lib/shared.h"
 
-
-#include <stdlib.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 static char *make_config(const json_t *rules)
 {
-    json_t *root = json_pack("{s:{s:s}, s:[{s:s}], s:O}", "route", "receiver", "r", "receivers", "name", "r",
-                             "inhibit_rules", rules);
+    json_t *root = json_pack("{s:{s:s}, s:[{s:s}], s:O}", "route", "receiver", "r", "receivers",
+                             "name", "r", "inhibit_rules", rules);
     char *text = json_dumps(root, 0);
     json_decref(root);
     return text;
@@ -22,8 +21,9 @@ static struct labels read_labels(struct alert_world *w, const json_t *object)
     struct label *v = arena_alloc_array(&w->arena, n, sizeof *v);
     const char *name;
     json_t *value;
-    json_object_foreach((json_t *)(uintptr_t)object, name, value)
-        v[i++] = (struct label){ arena_str(&w->arena, str_c(name)), str_c(json_string_value(value)) };
+    json_object_foreach ((json_t *)(uintptr_t)object, name, value)
+        v[i++] =
+            (struct label){ arena_str(&w->arena, str_c(name)), str_c(json_string_value(value)) };
     return labels_normalize(v, n);
 }
 
@@ -43,7 +43,8 @@ static void post(struct alert_world *w, const json_t *alert)
         .updated_at = alert_world_wall(w),
     };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_world_step(
+        w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
 static void add_silence(struct alert_world *w, const json_t *silence)
@@ -51,12 +52,18 @@ static void add_silence(struct alert_world *w, const json_t *silence)
     json_t *matchers = json_object_get(silence, "matchers"), *m;
     struct matcher v[16] = { 0 };
     size_t i;
-    json_array_foreach(matchers, i, m)
+    json_array_foreach (matchers, i, m)
         v[i] = (struct matcher){ .op = shared_get_bool(m, "isRegex", false) ? MATCH_RE : MATCH_EQ,
-                                 .name = shared_get_str(m, "name"), .value = shared_get_str(m, "value") };
+                                 .name = shared_get_str(m, "name"),
+                                 .value = shared_get_str(m, "value") };
     struct matchers set = { v, json_array_size(matchers) };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &set, .sets_count = 1, .starts_at = alert_world_wall(w),
-                                 .ends_at = alert_world_at(w, 3600000), .created_by = STR("x"), .comment = STR("x") };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = alert_world_wall(w),
+                                 .ends_at = alert_world_at(w, 3600000),
+                                 .created_by = STR("x"),
+                                 .comment = STR("x") };
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
@@ -73,12 +80,13 @@ static bool check_row(struct str id, const struct dispatch_alert_row *row, const
     struct buf hex = { 0 };
     fingerprint_write(&hex, row->inhibited_by);
     bool ok = row->inhibited == (json_array_size(by) > 0) &&
-              (!row->inhibited || str_eq(buf_view(&hex), str_c(json_string_value(json_array_get(by, 0))))) &&
+              (!row->inhibited ||
+               str_eq(buf_view(&hex), str_c(json_string_value(json_array_get(by, 0))))) &&
               (row->silenced_by_count > 0) == shared_get_bool(want, "silenced", false) &&
               (row->inhibited || row->silenced_by_count) == suppressed;
     if (!ok)
-        shared_fail("inhibition", "%.*s: inhibited %d by %.*s, %u silences", STR_ARG(id), row->inhibited,
-                    STR_ARG(buf_view(&hex)), row->silenced_by_count);
+        shared_fail("inhibition", "%.*s: inhibited %d by %.*s, %u silences", STR_ARG(id),
+                    row->inhibited, STR_ARG(buf_view(&hex)), row->silenced_by_count);
     buf_deinit(&hex);
     return ok;
 }
@@ -96,14 +104,14 @@ static void run_case(const json_t *value, size_t line, void *arg)
     char *config = make_config(json_object_get(value, "inhibit_rules"));
     alert_world_configure(&w, config);
     size_t i;
-    json_array_foreach(json_object_get(value, "alerts"), i, item)
+    json_array_foreach (json_object_get(value, "alerts"), i, item)
         post(&w, item);
     if (json_object_get(value, "silence"))
         add_silence(&w, json_object_get(value, "silence"));
     alert_world_run(&w, 10);
     struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
     bool ok = true;
-    json_array_foreach(expected, i, item) {
+    json_array_foreach (expected, i, item) {
         struct labels ls = read_labels(&w, json_object_get(item, "labels"));
         const struct dispatch_alert_row *row = NULL;
         for (size_t k = 0; k < v->alerts_count; k++)

@@ -20,10 +20,11 @@ static bool same_labels(struct labels got, const json_t *want)
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach((json_t *)(uintptr_t)want, key, value) {
+    json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
         if (json_string_length(value) == 0)
             continue;
-        if (!str_eq(labels_get(got, str_c(key)), str_of(json_string_value(value), json_string_length(value))))
+        if (!str_eq(labels_get(got, str_c(key)),
+                    str_of(json_string_value(value), json_string_length(value))))
             return false;
         n++;
     }
@@ -33,7 +34,8 @@ static bool same_labels(struct labels got, const json_t *want)
 static bool same_group(const struct target_group *g, const json_t *want)
 {
     const json_t *targets = json_object_get(want, "targets");
-    if (g->targets_count != json_array_size(targets) || !same_labels(g->labels, json_object_get(want, "labels")))
+    if (g->targets_count != json_array_size(targets) ||
+        !same_labels(g->labels, json_object_get(want, "labels")))
         return false;
     for (size_t i = 0; i < json_array_size(targets); i++) {
         bool found = false;
@@ -45,7 +47,8 @@ static bool same_group(const struct target_group *g, const json_t *want)
     return true;
 }
 
-static void check_role(const json_t *expected, const char *role, enum k8s_resource resource, const struct k8s_stores *stores)
+static void check_role(const json_t *expected, const char *role, enum k8s_resource resource,
+                       const struct k8s_stores *stores)
 {
     const json_t *groups = json_object_get(expected, role);
     for (size_t i = 0; i < json_array_size(groups); i++) {
@@ -57,7 +60,9 @@ static void check_role(const json_t *expected, const char *role, enum k8s_resour
         struct group_draft draft;
         struct err err = { 0 };
         arena_init(&a, ARENA_NO_LIMIT);
-        const struct target_group *g = o && k8s_targets(resource, o, stores, &a, &draft) ? group_draft_finish(&draft, &err) : NULL;
+        const struct target_group *g = o && k8s_targets(resource, o, stores, &a, &draft)
+                                           ? group_draft_finish(&draft, &err)
+                                           : NULL;
         if (g && same_group(g, want))
             shared_pass();
         else

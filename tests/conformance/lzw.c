@@ -1,6 +1,6 @@
 /* Compressed units captured from Alertmanager: they decode, and encode again to the same bytes. */
-#include "lib/shared.h"
 #include "wire/lzw.h"
+#include "lib/shared.h"
 
 #include <stdio.h>
 

@@ -79,9 +79,9 @@ static void check(const struct mode *mode, struct str input, const json_t *want)
 static void run_case(const json_t *value, size_t line, void *arg)
 {
     static const struct mode modes[] = {
-        { "classic", MATCHER_CLASSIC, false },          { "classic_single", MATCHER_CLASSIC, true },
-        { "utf8", MATCHER_UTF8, false },                { "utf8_single", MATCHER_UTF8, true },
-        { "fallback", MATCHER_FALLBACK, false },        { "fallback_single", MATCHER_FALLBACK, true },
+        { "classic", MATCHER_CLASSIC, false },   { "classic_single", MATCHER_CLASSIC, true },
+        { "utf8", MATCHER_UTF8, false },         { "utf8_single", MATCHER_UTF8, true },
+        { "fallback", MATCHER_FALLBACK, false }, { "fallback_single", MATCHER_FALLBACK, true },
     };
     (void)line;
     (void)arg;

@@ -8,12 +8,11 @@
 #include "lib/shared.h"
 #include "notify/default_templates.h"
 #include "notify/receivers_config.h"
-#include "notify/receivers_config.h"
 #include "notify/send.h"
 
-#define GROUP_KEY      "{}/{alertname=~\".+\"}:{alertname=\"HighCPU\"}"
-#define LABELS_MAX     64
-#define REQUESTS_MAX   8
+#define GROUP_KEY    "{}/{alertname=~\".+\"}:{alertname=\"HighCPU\"}"
+#define LABELS_MAX   64
+#define REQUESTS_MAX 8
 
 struct fixture {
     struct template_set *set;
@@ -52,14 +51,16 @@ static bool defaults(struct fixture *f, struct receiver_defaults *d, struct err 
 }
 
 /* JSON is YAML; the tree lives as long as the arena of the file. */
-static void *bind_config(struct fixture *f, const struct receiver_row *row, const json_t *value, struct err *err)
+static void *bind_config(struct fixture *f, const struct receiver_row *row, const json_t *value,
+                         struct err *err)
 {
     struct receiver_defaults d;
     struct binding b = { .arena = &f->arena };
     char *text = json_dumps(value, JSON_ENCODE_ANY);
     void *config = arena_alloc(&f->arena, row->bind.size);
     bool ok = yaml_parse(&f->doc, arena_str(&f->arena, str_c(text)), err) && defaults(f, &d, err) &&
-              bind_document(&b, &row->bind, f->doc.root, config, err) && row->finish(config, &d, &f->arena, err);
+              bind_document(&b, &row->bind, f->doc.root, config, err) &&
+              row->finish(config, &d, &f->arena, err);
     free(text);
     if (ok && row->use)
         row->use(config, &f->arena);
@@ -73,9 +74,10 @@ static struct labels read_labels(const json_t *object, struct label *v)
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach((json_t *)(uintptr_t)object, key, value)
-    if (n < LABELS_MAX)
-        v[n++] = (struct label){ str_c(key), str_of(json_string_value(value), json_string_length(value)) };
+    json_object_foreach ((json_t *)(uintptr_t)object, key, value)
+        if (n < LABELS_MAX)
+            v[n++] = (struct label){ str_c(key),
+                                     str_of(json_string_value(value), json_string_length(value)) };
     return labels_normalize(v, n);
 }
 
@@ -83,16 +85,20 @@ static struct notification_alert read_alert(const json_t *posted, struct wire_ti
 {
     struct label labels[LABELS_MAX], annotations[LABELS_MAX];
     struct alert_spec spec = { .labels = read_labels(json_object_get(posted, "labels"), labels),
-                               .annotations = read_labels(json_object_get(posted, "annotations"), annotations),
+                               .annotations =
+                                   read_labels(json_object_get(posted, "annotations"), annotations),
                                .generator_url = shared_get_str(posted, "generatorURL"),
                                .updated_at = now };
-    bool ok = rfc3339_parse(shared_get_str(posted, "startsAt"), &spec.starts_at, &spec.starts_offset_s) &&
-              rfc3339_parse(shared_get_str(posted, "endsAt"), &spec.ends_at, &spec.ends_offset_s);
+    bool ok =
+        rfc3339_parse(shared_get_str(posted, "startsAt"), &spec.starts_at, &spec.starts_offset_s) &&
+        rfc3339_parse(shared_get_str(posted, "endsAt"), &spec.ends_at, &spec.ends_offset_s);
     ASSERT(ok);
-    return (struct notification_alert){ alert_new(NULL, &spec), spec.ends_at, wire_time_cmp(spec.ends_at, now) <= 0 };
+    return (struct notification_alert){ alert_new(NULL, &spec), spec.ends_at,
+                                        wire_time_cmp(spec.ends_at, now) <= 0 };
 }
 
-static struct notification *make_notification(const json_t *file, const json_t *phase, size_t number, bool send_resolved,
+static struct notification *make_notification(const json_t *file, const json_t *phase,
+                                              size_t number, bool send_resolved,
                                               struct wire_time now)
 {
     static const enum notify_reason reasons[] = { NOTIFY_REASON_FIRST, NOTIFY_REASON_SOME_RESOLVED,
@@ -124,7 +130,8 @@ static struct notification *make_notification(const json_t *file, const json_t *
 /* Members that 0.34 added, or writes in another way. */
 static bool is_newer(const char *key)
 {
-    static const char *const newer[] = { "notification_reason", "routeLabels", "content", "custom_details", "details" };
+    static const char *const newer[] = { "notification_reason", "routeLabels", "content",
+                                         "custom_details", "details" };
     for (size_t i = 0; i < ARRAY_LEN(newer); i++)
         if (strcmp(key, newer[i]) == 0)
             return true;
@@ -135,7 +142,8 @@ static bool close_to(const struct fixture *f, const json_t *got, const json_t *w
 {
     const char *key;
     json_t *value;
-    if (json_is_array(want) && json_is_array(got) && json_array_size(want) == json_array_size(got)) {
+    if (json_is_array(want) && json_is_array(got) &&
+        json_array_size(want) == json_array_size(got)) {
         for (size_t i = 0; i < json_array_size(want); i++)
             if (!close_to(f, json_array_get(got, i), json_array_get(want, i)))
                 return false;
@@ -143,14 +151,13 @@ static bool close_to(const struct fixture *f, const json_t *got, const json_t *w
     }
     if (!json_is_object(want) || !json_is_object(got))
         return json_equal(got, want);
-    json_object_foreach((json_t *)(uintptr_t)want, key, value)
-    {
+    json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
         /* Opsgenie has details of its own, which are the same in both. */
         bool skip = f->recorded && is_newer(key) && !json_object_get(want, "alias");
         if (!skip && !close_to(f, json_object_get(got, key), value))
             return false;
     }
-    json_object_foreach((json_t *)(uintptr_t)got, key, value)
+    json_object_foreach ((json_t *)(uintptr_t)got, key, value)
         if (!json_object_get(want, key) && !(f->recorded && is_newer(key)))
             return false;
     return true;
@@ -183,8 +190,10 @@ static bool same_url(struct fixture *f, const struct send_request *q, const json
     struct str want_path = str_sub(target, 0, mark == STR_NPOS ? target.n : mark);
     http_url_escaped_path(&path, &url);
     bool ok = str_eq(buf_view(&path), want_path) &&
-              same_params(&f->arena, url.raw_query, mark == STR_NPOS ? STR_EMPTY : str_from(target, mark + 1));
-    struct str host = connect.p ? str_sub(connect, 0, connect.n - (sizeof ":443" - 1)) : STR("capture.test");
+              same_params(&f->arena, url.raw_query,
+                          mark == STR_NPOS ? STR_EMPTY : str_from(target, mark + 1));
+    struct str host =
+        connect.p ? str_sub(connect, 0, connect.n - (sizeof ":443" - 1)) : STR("capture.test");
     ok = ok && str_eq(url.host, host) && str_eq(url.scheme, connect.p ? STR("https") : STR("http"));
     buf_deinit(&path);
     return ok;
@@ -207,8 +216,9 @@ static bool same_headers(const struct send_request *q, const json_t *want, const
         struct str value = str_c(json_string_value(json_array_get(pair, 1)));
         bool by_client = strcmp(name, "Host") == 0 || strcmp(name, "User-Agent") == 0 ||
                          strcmp(name, "Content-Length") == 0 || strcmp(name, "X-Amz-Date") == 0;
-        bool by_config = strcmp(name, "Authorization") == 0 &&
-                         (q->http->basic_auth || q->http->authorization || str_starts(value, STR("AWS4-HMAC")));
+        bool by_config =
+            strcmp(name, "Authorization") == 0 &&
+            (q->http->basic_auth || q->http->authorization || str_starts(value, STR("AWS4-HMAC")));
         *which = name;
         if (!by_client && !by_config && !str_eq(own_header(q, str_c(name)), value))
             return false;
@@ -232,7 +242,8 @@ static bool same_body(struct fixture *f, const struct send_request *q, const jso
     return !body.p || str_eq(q->body, body);
 }
 
-static void compare(struct fixture *f, const char *what, const struct send_request *q, const json_t *want)
+static void compare(struct fixture *f, const char *what, const struct send_request *q,
+                    const json_t *want)
 {
     const char *which = "";
     if (!str_eq(q->method, shared_get_str(want, "method")))
@@ -263,7 +274,8 @@ static struct str normal_message(struct arena *a, struct str s, bool on_wire)
     size_t n = 0, at = str_find(s, STR("boundary="));
     struct str boundary = str_sub(s, at + 9, 60);
     struct str rest = s;
-    for (size_t i; (i = str_find(rest, boundary)) != STR_NPOS; rest = str_from(rest, i + boundary.n)) {
+    for (size_t i; (i = str_find(rest, boundary)) != STR_NPOS;
+         rest = str_from(rest, i + boundary.n)) {
         buf_append(&b, rest.p, i);
         buf_c(&b, "BOUNDARY");
     }
@@ -272,16 +284,19 @@ static struct str normal_message(struct arena *a, struct str s, bool on_wire)
     size_t head = str_find(all, STR("\r\n\r\n"));
     struct str headers = str_sub(all, 0, head), line;
     while (str_split(&headers, '\n', &line))
-        if (n < ARRAY_LEN(lines) && !str_starts(line, STR("Date: ")) && !str_contains(line, STR(".example>")) &&
-            !str_contains(line, STR("@host>")))
+        if (n < ARRAY_LEN(lines) && !str_starts(line, STR("Date: ")) &&
+            !str_contains(line, STR(".example>")) && !str_contains(line, STR("@host>")))
             lines[n++] = str_trim(line);
     qsort(lines, n, sizeof lines[0], line_order);
     for (size_t i = 0; i < n; i++) {
         buf_str(&out, lines[i]);
         buf_byte(&out, '\n');
     }
-    struct str body = str_trim(str_sub(all, head, str_find(str_from(all, head), STR("<!DOCTYPE")))); /* the page is compared in templates.c */
-    for (size_t i; on_wire && (i = str_find(body, STR("\r\n.."))) != STR_NPOS; body = str_from(body, i + 4))
+    struct str body = str_trim(str_sub(
+        all, head,
+        str_find(str_from(all, head), STR("<!DOCTYPE")))); /* the page is compared in templates.c */
+    for (size_t i; on_wire && (i = str_find(body, STR("\r\n.."))) != STR_NPOS;
+         body = str_from(body, i + 4))
         buf_append(&out, body.p, i + 3);
     buf_str(&out, body);
     struct str r = arena_str(a, buf_view(&out));
@@ -298,7 +313,8 @@ static bool has_line(const json_t *dialogue, struct str line)
     return false;
 }
 
-static void compare_mail(struct fixture *f, const char *what, const struct smtp_job *job, const json_t *want)
+static void compare_mail(struct fixture *f, const char *what, const struct smtp_job *job,
+                         const json_t *want)
 {
     struct smtp_job rendered = *job;
     struct err err = { 0 };
@@ -307,10 +323,12 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
         shared_fail(what, "%s", err.text);
         return;
     }
-    bool ok = has_line(dialogue, arena_printf(&f->arena, "C: EHLO %.*s", STR_ARG(job->hello))) &&
-              has_line(dialogue, arena_printf(&f->arena, "C: MAIL FROM:<%.*s>", STR_ARG(rendered.from)));
+    bool ok =
+        has_line(dialogue, arena_printf(&f->arena, "C: EHLO %.*s", STR_ARG(job->hello))) &&
+        has_line(dialogue, arena_printf(&f->arena, "C: MAIL FROM:<%.*s>", STR_ARG(rendered.from)));
     for (size_t i = 0; i < rendered.to_count; i++)
-        ok = ok && has_line(dialogue, arena_printf(&f->arena, "C: RCPT TO:<%.*s>", STR_ARG(rendered.to[i])));
+        ok = ok && has_line(dialogue,
+                            arena_printf(&f->arena, "C: RCPT TO:<%.*s>", STR_ARG(rendered.to[i])));
     if (!ok)
         shared_fail(what, "the envelope differs");
     else
@@ -324,7 +342,8 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
 static struct str good_answer(const struct receiver_row *row, int step)
 {
     if (row == &wechat_row)
-        return step == 0 ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}") : STR("{\"errcode\":0}");
+        return step == 0 ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}")
+                         : STR("{\"errcode\":0}");
     if (row == &slack_row)
         return STR("ok");
     if (row == &telegram_row)
@@ -332,7 +351,8 @@ static struct str good_answer(const struct receiver_row *row, int step)
     return row == &rocketchat_row ? STR("{\"success\":true}") : STR_EMPTY;
 }
 
-static struct send_response *answer_of(struct fixture *f, const struct receiver_row *row, int step, const json_t *want)
+static struct send_response *answer_of(struct fixture *f, const struct receiver_row *row, int step,
+                                       const json_t *want)
 {
     struct send_response *res = ARENA_NEW(&f->arena, struct send_response);
     const json_t *answer = json_object_get(want, "server_answer");
@@ -347,7 +367,8 @@ static struct send_response *answer_of(struct fixture *f, const struct receiver_
     return res;
 }
 
-static void run_requests(struct fixture *f, const char *what, struct send_attempt *at, const json_t *wants)
+static void run_requests(struct fixture *f, const char *what, struct send_attempt *at,
+                         const json_t *wants)
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
@@ -367,10 +388,12 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
         verdict = at->row->step(at, res, &next, &why);
     }
     if (verdict != SEND_DONE)
-        shared_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text, STR_ARG(next.url));
+        shared_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text,
+                    STR_ARG(next.url));
 }
 
-static void run_mail(struct fixture *f, const char *what, struct send_attempt *at, const json_t *wants)
+static void run_mail(struct fixture *f, const char *what, struct send_attempt *at,
+                     const json_t *wants)
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
@@ -381,20 +404,30 @@ static void run_mail(struct fixture *f, const char *what, struct send_attempt *a
         compare_mail(f, what, next.smtp, json_array_get(wants, 0));
 }
 
-static void run_phase(struct fixture *f, const json_t *file, const struct receiver_row *row, const void *config,
-                      size_t number)
+static void run_phase(struct fixture *f, const json_t *file, const struct receiver_row *row,
+                      const void *config, size_t number)
 {
     const json_t *phase = json_array_get(json_object_get(file, "phases"), number);
-    const json_t *requests = json_object_get(phase, "requests"), *mails = json_object_get(phase, "smtp");
+    const json_t *requests = json_object_get(phase, "requests"),
+                 *mails = json_object_get(phase, "smtp");
     const json_t *wants = requests ? requests : mails;
     const struct receiver_common *common = config;
     struct wire_time now = { 1795372052, 405422032 };
     struct notification *n = make_notification(file, phase, number, common->send_resolved, now);
     char what[200];
-    snprintf(what, sizeof what, "%s %s", f->file, json_string_value(json_object_get(phase, "phase")));
-    struct receiver_env env = { .templates = f->set, .hostname = STR("host"), .read_file = no_file };
-    struct send_attempt at = { .env = &env, .row = row, .config = config, .n = n, .now = now,
-                               .renderer = f->renderer, .arena = &f->arena, .cache = f->cache };
+    snprintf(what, sizeof what, "%s %s", f->file,
+             json_string_value(json_object_get(phase, "phase")));
+    struct receiver_env env = { .templates = f->set,
+                                .hostname = STR("host"),
+                                .read_file = no_file };
+    struct send_attempt at = { .env = &env,
+                               .row = row,
+                               .config = config,
+                               .n = n,
+                               .now = now,
+                               .renderer = f->renderer,
+                               .arena = &f->arena,
+                               .cache = f->cache };
     /* With nothing to say the pipeline asks for nothing. */
     if (n->alerts_count == 0 || json_array_size(wants) == 0) {
         if (n->alerts_count == 0 && json_array_size(wants) == 0)
@@ -417,7 +450,9 @@ static void run_file(const char *path, void *arg)
         return;
     json_t *file = shared_json(path);
     const json_t *phases = file ? json_object_get(file, "phases") : NULL;
-    const char *key = phases ? json_object_iter_key(json_object_iter(json_object_get(file, "receiver_config"))) : NULL;
+    const char *key =
+        phases ? json_object_iter_key(json_object_iter(json_object_get(file, "receiver_config")))
+               : NULL;
     const struct receiver_row *row = key ? find_row(key) : NULL;
     if (row) {
         struct err err = { 0 };
@@ -425,7 +460,10 @@ static void run_file(const char *path, void *arg)
         f->file = path;
         f->recorded = strstr(path, "/derived/") == NULL;
         f->cache = send_cache_new();
-        const void *config = bind_config(f, row, json_array_get(json_object_get(json_object_get(file, "receiver_config"), key), 0), &err);
+        const void *config = bind_config(
+            f, row,
+            json_array_get(json_object_get(json_object_get(file, "receiver_config"), key), 0),
+            &err);
         if (!config)
             shared_fail(path, "configuration: %s", err.text);
         for (size_t i = 0; config && i < json_array_size(phases); i++)

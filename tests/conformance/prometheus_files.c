@@ -20,7 +20,8 @@ static void judge(const json_t *value, const char *path, bool ok, struct str say
     if (ok == valid)
         shared_pass();
     else
-        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid", ok ? "was taken" : "was refused");
+        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
+                    ok ? "was taken" : "was refused");
     if (ok != valid)
         printf("  %.*s\n", STR_ARG(says));
 }
@@ -40,7 +41,9 @@ static void run_config(const json_t *value, size_t line, void *arg)
     (void)line;
     (void)arg;
     if (read_case(value, path, &text)) {
-        const struct config_options options = { .path = str_c(shared_path(path)), .fs = fs_posix(), .tsdb_path_given = true };
+        const struct config_options options = { .path = str_c(shared_path(path)),
+                                                .fs = fs_posix(),
+                                                .tsdb_path_given = true };
         bool ok = config_load(buf_view(&text), &options, &c, NULL, &err);
         judge(value, path, ok, err_text(&err));
         if (ok)

@@ -29,7 +29,8 @@ static bool load_line(struct arena *a, struct appender *ap, struct str line)
     bool range;
     if ((!num_parse_f64(value, &v, &range) && !range) || !num_parse_f64(str_trim(rest), &t, NULL))
         return false;
-    return append_sample(ap, &ref, &ls, (int64_t)llround(t * 1000), isnan(v) ? normal_nan() : v) == APPEND_OK;
+    return append_sample(ap, &ref, &ls, (int64_t)llround(t * 1000), isnan(v) ? normal_nan() : v) ==
+           APPEND_OK;
 }
 
 static bool load(struct storage *st)
@@ -40,7 +41,8 @@ static bool load(struct storage *st)
     struct arena a;
     if (!shared_read("promql/differential/data.om.gz", &packed))
         return false;
-    bool ok = gzip_decode(buf_view(&packed), DATA_BYTES_MAX, &text, &err) && storage_appender(st, NULL, &ap, &err);
+    bool ok = gzip_decode(buf_view(&packed), DATA_BYTES_MAX, &text, &err) &&
+              storage_appender(st, NULL, &ap, &err);
     struct str rest = buf_view(&text), line;
     arena_init(&a, ARENA_NO_LIMIT);
     while (ok && str_split(&rest, '\n', &line)) {
@@ -82,8 +84,10 @@ static bool values_fit(double want, double got, double rel, double abs)
 }
 static bool points_fit(const json_t *want, const json_t *got, double rel, double abs)
 {
-    return llround(json_number_value(json_array_get(want, 0)) * 1000) == llround(json_number_value(json_array_get(got, 0)) * 1000) &&
-           values_fit(number_of(json_array_get(want, 1)), number_of(json_array_get(got, 1)), rel, abs);
+    return llround(json_number_value(json_array_get(want, 0)) * 1000) ==
+               llround(json_number_value(json_array_get(got, 0)) * 1000) &&
+           values_fit(number_of(json_array_get(want, 1)), number_of(json_array_get(got, 1)), rel,
+                      abs);
 }
 static bool series_fit(const json_t *want, const json_t *got, double rel, double abs)
 {
@@ -101,7 +105,8 @@ static bool series_fit(const json_t *want, const json_t *got, double rel, double
 
 static const char *differs(const json_t *record, const json_t *want, const json_t *got)
 {
-    double rel = json_number_value(json_object_get(record, "rel_tol")), abs = json_number_value(json_object_get(record, "abs_tol"));
+    double rel = json_number_value(json_object_get(record, "rel_tol")),
+           abs = json_number_value(json_object_get(record, "abs_tol"));
     rel = rel > RELATIVE ? rel : RELATIVE;
     abs = abs > ABSOLUTE ? abs : ABSOLUTE;
     const json_t *w = json_object_get(want, "result"), *g = json_object_get(got, "result");
@@ -118,7 +123,8 @@ static const char *differs(const json_t *record, const json_t *want, const json_
     for (size_t i = 0; i < json_array_size(w); i++) {
         const json_t *ws = json_array_get(w, i), *gs = NULL;
         for (size_t k = 0; k < json_array_size(g) && !gs; k++)
-            if (json_equal(json_object_get(ws, "metric"), json_object_get(json_array_get(g, k), "metric")))
+            if (json_equal(json_object_get(ws, "metric"),
+                           json_object_get(json_array_get(g, k), "metric")))
                 gs = !ordered || k == i ? json_array_get(g, k) : NULL;
         if (!gs)
             return ordered ? "a series is missing or in another place" : "a series is missing";
@@ -162,7 +168,9 @@ static void run_case(const json_t *record, size_t line, void *arg)
     static const char *const keys[] = { "query", "time", "start", "end", "step" };
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
         add_param(&query, record, keys[i]);
-    const struct http_request req = { .method = STR("GET"), .query = buf_view(&query), .arena = &a };
+    const struct http_request req = { .method = STR("GET"),
+                                      .query = buf_view(&query),
+                                      .arena = &a };
     bool range = str_eq(shared_get_str(record, "type"), STR("range"));
     struct api_call c = { .req = &req, .res = &res, .v1 = v, .finish = finish };
     http_request_params(&req, &c.params);
@@ -181,18 +189,23 @@ static void run_case(const json_t *record, size_t line, void *arg)
     json_error_t je;
     json_t *got = json_loadb(body.p ? body.p : "", body.n, 0, &je);
     const json_t *want = json_object_get(record, "expect");
-    struct str type = shared_get_str(want, "errorType"), id = shared_get_str(record, "id"), text = shared_get_str(record, "query");
+    struct str type = shared_get_str(want, "errorType"), id = shared_get_str(record, "id"),
+               text = shared_get_str(record, "query");
     const char *why = NULL;
     if (!got)
         why = "no JSON";
     else if (type.p)
-        why = str_eq(type, shared_get_str(got, "errorType")) && res.status == shared_get_int(want, "httpStatus", 0) ? NULL : "not that error";
+        why = str_eq(type, shared_get_str(got, "errorType")) &&
+                      res.status == shared_get_int(want, "httpStatus", 0)
+                  ? NULL
+                  : "not that error";
     else if (!json_object_get(got, "data"))
         why = "an error";
     else
         why = differs(record, want, json_object_get(got, "data"));
     if (why)
-        shared_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), why, (int)(body.n > 300 ? 300 : body.n), body.p ? body.p : "");
+        shared_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), why, (int)(body.n > 300 ? 300 : body.n),
+                    body.p ? body.p : "");
     else
         shared_pass();
     json_decref(got);
@@ -205,7 +218,9 @@ static void run_case(const json_t *record, size_t line, void *arg)
 int main(void)
 {
     shared_begin("promql_differential");
-    struct api_v1 v = { .run = run_at_once, .storage = memory_storage_new(), .features = PROMQL_EXPERIMENTAL_FUNCTIONS };
+    struct api_v1 v = { .run = run_at_once,
+                        .storage = memory_storage_new(),
+                        .features = PROMQL_EXPERIMENTAL_FUNCTIONS };
     if (load(v.storage))
         shared_jsonl("promql/differential/queries.jsonl", run_case, &v);
     memory_storage_free(v.storage);

@@ -1,7 +1,7 @@
 /* Relabeling rules over label sets. */
+#include "model/relabel.h"
 #include "base/num.h"
 #include "lib/shared.h"
-#include "model/relabel.h"
 
 #define LIST_MAX 64
 
@@ -33,8 +33,10 @@ static bool read_rule(struct arena *a, const json_t *rule, struct rules *rules, 
         struct str *text;
         bool *has;
     } fields[] = {
-        { "separator", &r->separator, &r->has_separator },       { "target_label", &r->target_label, NULL },
-        { "regex", &r->regex_text, &r->has_regex },              { "replacement", &r->replacement, &r->has_replacement },
+        { "separator", &r->separator, &r->has_separator },
+        { "target_label", &r->target_label, NULL },
+        { "regex", &r->regex_text, &r->has_regex },
+        { "replacement", &r->replacement, &r->has_replacement },
         { "action", &r->action_text, &r->has_action },
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
@@ -45,7 +47,8 @@ static bool read_rule(struct arena *a, const json_t *rule, struct rules *rules, 
             *fields[i].has = true;
     }
     rules->n++;
-    if ((one = json_object_get(rule, "modulus")) != NULL && !num_parse_u64(text_of(a, one), 10, &r->modulus))
+    if ((one = json_object_get(rule, "modulus")) != NULL &&
+        !num_parse_u64(text_of(a, one), 10, &r->modulus))
         return err_set(err, ERR_INVALID, "bad modulus");
     return relabel_rule_prepare(r, NAMES_UTF8, err);
 }
@@ -56,7 +59,7 @@ static struct labels read_labels(struct arena *a, const json_t *object)
     size_t n = 0;
     const char *key;
     json_t *value;
-    json_object_foreach((json_t *)(uintptr_t)object, key, value)
+    json_object_foreach ((json_t *)(uintptr_t)object, key, value)
         v[n++] = (struct label){ str_c(key), text_of(a, value) };
     return labels_normalize(v, n);
 }
@@ -67,7 +70,8 @@ static void judge(struct arena *a, const json_t *value, const struct rules *rule
     const char *what = arena_cstr(a, id);
     const json_t *expected = json_object_get(value, "expected");
     struct labels out;
-    bool kept = relabel_apply(rules->v, rules->n, read_labels(a, json_object_get(value, "input")), a, &out);
+    bool kept =
+        relabel_apply(rules->v, rules->n, read_labels(a, json_object_get(value, "input")), a, &out);
     if (kept == json_is_null(expected)) {
         shared_fail(what, "%s", kept ? "kept" : "dropped");
         return;

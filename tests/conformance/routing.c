@@ -21,7 +21,8 @@ static bool load(struct loaded *l, const json_t *value)
     (void)snprintf(path, sizeof path, "alertmanager/%.*s", STR_ARG(file));
     struct route_env env = { 0 };
     struct config_options options = { .path = STR("alertmanager.yml") };
-    bool ok = shared_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
+    bool ok =
+        shared_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
     if (ok) {
         l->tree = route_tree_new(l->config->route, &env, &err);
         ok = l->tree != NULL;
@@ -87,13 +88,15 @@ static void run_case(const json_t *value, size_t line, void *arg)
         route_print_match(&got, l.tree, ls);
         route_print_receivers(&got, l.tree, ls);
         buf_byte(&got, '\n');
-        bool same_tree = shared_check_str(what, buf_view(&got), shared_get_str(value, "tree_stdout"));
+        bool same_tree =
+            shared_check_str(what, buf_view(&got), shared_get_str(value, "tree_stdout"));
         /* The router, with its memory, must agree with the plain walk. */
         struct router *r = router_new(l.tree);
         uint32_t plain[64];
         size_t n = route_tree_match(l.tree, ls, plain, ARRAY_LEN(plain));
         const struct route_set *set = router_match(r, ls);
-        if (same_tree && (set->n != n || memcmp(set->v, plain, n * sizeof *plain) != 0 || router_match(r, ls) != set))
+        if (same_tree && (set->n != n || memcmp(set->v, plain, n * sizeof *plain) != 0 ||
+                          router_match(r, ls) != set))
             shared_fail(what, "the router disagrees");
         router_release(r);
     }

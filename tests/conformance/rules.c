@@ -1,8 +1,8 @@
 /* Rules over simulated time: the life of alerts, what is recorded, templates, and `for` after a restart. */
+#include "rules/rules.h"
 #include "lib/shared.h"
 #include "model/duration.h"
 #include "promql/testscript_int.h"
-#include "rules/rules.h"
 #include "storage/memory.h"
 
 #define GROUPS_MAX 16
@@ -59,12 +59,13 @@ static int64_t duration_of(const json_t *o, const char *key)
 static struct labels pairs_of(struct arena *a, const json_t *o, const json_t *under)
 {
     size_t n = 0;
-    struct label *v = arena_alloc_array(a, json_object_size(o) + json_object_size(under), sizeof *v);
+    struct label *v =
+        arena_alloc_array(a, json_object_size(o) + json_object_size(under), sizeof *v);
     const char *key;
     json_t *value, *all = json_object();
     json_object_update(all, (json_t *)(uintptr_t)under);
     json_object_update(all, (json_t *)(uintptr_t)o);
-    json_object_foreach(all, key, value)
+    json_object_foreach (all, key, value)
         v[n++] = (struct label){ arena_str(a, str_c(key)), arena_str(a, text_of(a, value)) };
     json_decref(all);
     for (size_t i = 1; i < n; i++) /* by name, empty values stay */
@@ -85,17 +86,24 @@ static bool add_group(struct run *r, const json_t *g, struct err *err)
         const json_t *one = json_array_get(rules, i);
         struct str alert = shared_get_str(one, "alert"), record = shared_get_str(one, "record");
         v[i] = (struct rule_spec){
-            .is_alert = alert.p != NULL, .name = alert.p ? alert : record,
-            .expr = text_of(&r->arena, json_object_get(one, "expr")), .for_ms = duration_of(one, "for"),
+            .is_alert = alert.p != NULL,
+            .name = alert.p ? alert : record,
+            .expr = text_of(&r->arena, json_object_get(one, "expr")),
+            .for_ms = duration_of(one, "for"),
             .keep_firing_ms = duration_of(one, "keep_firing_for"),
-            .labels = pairs_of(&r->arena, json_object_get(one, "labels"), json_object_get(g, "labels")),
+            .labels =
+                pairs_of(&r->arena, json_object_get(one, "labels"), json_object_get(g, "labels")),
             .annotations = pairs_of(&r->arena, json_object_get(one, "annotations"), NULL),
         };
     }
     int64_t offset_ms = duration_of(g, "query_offset"), interval_ms = duration_of(g, "interval");
-    const struct rule_group_spec spec = { .file = STR("rules.yml"), .name = shared_get_str(g, "name"), .rules = v,
-                                          .rules_count = n, .limit = (size_t)shared_get_int(g, "limit", 0),
-                                          .query_offset_ms = offset_ms ? offset_ms : RULE_OFFSET_DEFAULT,
+    const struct rule_group_spec spec = { .file = STR("rules.yml"),
+                                          .name = shared_get_str(g, "name"),
+                                          .rules = v,
+                                          .rules_count = n,
+                                          .limit = (size_t)shared_get_int(g, "limit", 0),
+                                          .query_offset_ms =
+                                              offset_ms ? offset_ms : RULE_OFFSET_DEFAULT,
                                           .interval_ms = interval_ms ? interval_ms : r->step_ms };
     ASSERT(r->groups_count < GROUPS_MAX);
     r->groups[r->groups_count] = rule_group_new(&spec, err);
@@ -106,9 +114,11 @@ static bool add_series(struct run *r, const json_t *list, struct err *err)
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = json_array_get(list, i);
-        struct str parts[] = { shared_get_str(one, "series"), STR(" "), shared_get_str(one, "values") };
+        struct str parts[] = { shared_get_str(one, "series"), STR(" "),
+                               shared_get_str(one, "values") };
         ASSERT(r->series_count < ARRAY_LEN(r->series));
-        if (!script_line_parse(&r->arena, arena_concat(&r->arena, parts, 3), &r->series[r->series_count++], err))
+        if (!script_line_parse(&r->arena, arena_concat(&r->arena, parts, 3),
+                               &r->series[r->series_count++], err))
             return false;
     }
     return true;
@@ -193,8 +203,10 @@ static struct str alerts_wanted(struct run *r, const json_t *list)
     struct lines l = { .a = &r->arena };
     for (size_t i = 0; i < json_array_size(list); i++) {
         struct buf b = { 0 };
-        labels_write(&b, pairs_of(&r->arena, json_object_get(json_array_get(list, i), "labels"), NULL));
-        labels_write(&b, pairs_of(&r->arena, json_object_get(json_array_get(list, i), "annotations"), NULL));
+        labels_write(&b,
+                     pairs_of(&r->arena, json_object_get(json_array_get(list, i), "labels"), NULL));
+        labels_write(
+            &b, pairs_of(&r->arena, json_object_get(json_array_get(list, i), "annotations"), NULL));
         add_line(&l, &b);
     }
     return joined(&l);
@@ -232,7 +244,8 @@ static struct str samples_there(struct run *r, const json_t *rules, int64_t t_ms
         const json_t *of = json_object_get(json_array_get(groups, i), "rules");
         for (size_t k = 0; k < json_array_size(of); k++)
             if (shared_get_str(json_array_get(of, k), "record").p)
-                buf_printf(&names, "|%.*s", STR_ARG(shared_get_str(json_array_get(of, k), "record")));
+                buf_printf(&names, "|%.*s",
+                           STR_ARG(shared_get_str(json_array_get(of, k), "record")));
     }
     buf_c(&names, "\"}");
     struct promql_expr *e = promql_parse(buf_view(&names), 0, &err);
@@ -250,12 +263,14 @@ static struct str samples_there(struct run *r, const json_t *rules, int64_t t_ms
 
 /* ---- scenarios ---- */
 
-static void check_at(struct run *r, const char *what, const json_t *rules, const json_t *check, int64_t t_ms)
+static void check_at(struct run *r, const char *what, const json_t *rules, const json_t *check,
+                     int64_t t_ms)
 {
     struct lines l = { .a = &r->arena };
     read_groups(r, &l);
     struct str got[] = { joined(&l), samples_there(r, rules, t_ms) };
-    struct str want[] = { alerts_wanted(r, json_object_get(check, "alerts")), samples_wanted(r, json_object_get(check, "samples")) };
+    struct str want[] = { alerts_wanted(r, json_object_get(check, "alerts")),
+                          samples_wanted(r, json_object_get(check, "samples")) };
     struct str gots = arena_concat(&r->arena, got, 2), wants = arena_concat(&r->arena, want, 2);
     char name[128];
     (void)snprintf(name, sizeof name, "%s at %lld s", what, (long long)t_ms / 1000);
@@ -267,8 +282,10 @@ static void scenario(const json_t *value, size_t line, void *arg)
     (void)line, (void)arg;
     struct run r;
     struct err err = { 0 };
-    const json_t *rules = json_object_get(value, "rules"), *groups = json_object_get(rules, "groups");
-    const json_t *checks = json_object_get(value, "checks"), *errors = json_object_get(value, "evaluation_errors");
+    const json_t *rules = json_object_get(value, "rules"),
+                 *groups = json_object_get(rules, "groups");
+    const json_t *checks = json_object_get(value, "checks"),
+                 *errors = json_object_get(value, "evaluation_errors");
     run_begin(&r);
     const char *what = arena_cstr(&r.arena, shared_get_str(value, "id"));
     r.step_ms = shared_get_int(value, "interval_seconds", 60) * 1000;
@@ -282,11 +299,14 @@ static void scenario(const json_t *value, size_t line, void *arg)
         int64_t t_ms = (int64_t)step * r.step_ms;
         evaluate(&r, step);
         read_groups(&r, &l);
-        for (; at < json_array_size(checks) && shared_get_int(json_array_get(checks, at), "time", 0) * 1000 == t_ms; at++)
+        for (; at < json_array_size(checks) &&
+               shared_get_int(json_array_get(checks, at), "time", 0) * 1000 == t_ms;
+             at++)
             check_at(&r, what, rules, json_array_get(checks, at), t_ms);
     }
     if (ok && json_array_size(errors)) {
-        struct str want = text_of(&r.arena, json_array_get(errors, 0)); /* rule: A, time: 0s, err: <text> */
+        struct str want =
+            text_of(&r.arena, json_array_get(errors, 0)); /* rule: A, time: 0s, err: <text> */
         size_t before = str_find(want, STR("err: "));
         shared_check_str(what, l.error, str_from(want, before == STR_NPOS ? 0 : before + 5));
     }
@@ -307,11 +327,18 @@ static void template_case(const json_t *value, size_t line, void *arg)
     r.world.path_prefix = STR("/pfx");
     r.world.external_labels = pairs_of(&r.arena, json_object_get(context, "external_labels"), NULL);
     const struct label annotation = { STR("t"), shared_get_str(value, "template") };
-    const struct rule_spec rule = { .is_alert = true, .name = STR("A"), .expr = shared_get_str(value, "expr"),
+    const struct rule_spec rule = { .is_alert = true,
+                                    .name = STR("A"),
+                                    .expr = shared_get_str(value, "expr"),
                                     .annotations = { &annotation, 1 } };
-    const struct rule_group_spec spec = { .name = STR("g"), .rules = &rule, .rules_count = 1, .interval_ms = STEP_MS,
+    const struct rule_group_spec spec = { .name = STR("g"),
+                                          .rules = &rule,
+                                          .rules_count = 1,
+                                          .interval_ms = STEP_MS,
                                           .query_offset_ms = RULE_OFFSET_DEFAULT };
-    struct rule_group *g = add_series(&r, json_object_get(context, "input_series"), &err) ? rule_group_new(&spec, &err) : NULL;
+    struct rule_group *g = add_series(&r, json_object_get(context, "input_series"), &err)
+                               ? rule_group_new(&spec, &err)
+                               : NULL;
     if (!g) {
         shared_fail(what, "%s", err.text);
         run_end(&r);
@@ -327,11 +354,13 @@ static void template_case(const json_t *value, size_t line, void *arg)
         struct buf b = { 0 };
         labels_write(&b, (struct labels){ &rendered, 1 });
         bool same = str_ends(str_trim(got), buf_view(&b));
-        same ? shared_pass() : shared_fail(what, "got %.*s want %.*s", STR_ARG(got), STR_ARG(buf_view(&b)));
+        same ? shared_pass()
+             : shared_fail(what, "got %.*s want %.*s", STR_ARG(got), STR_ARG(buf_view(&b)));
         buf_deinit(&b);
     } else {
         struct str prefix = shared_get_str(value, "expected_prefix");
-        bool failed = str_contains(got, prefix.p ? prefix : STR("<error expanding template: error parsing"));
+        bool failed =
+            str_contains(got, prefix.p ? prefix : STR("<error expanding template: error parsing"));
         failed ? shared_pass() : shared_fail(what, "got %.*s", STR_ARG(got));
     }
     run_end(&r);
@@ -352,11 +381,18 @@ static void restore_case(const json_t *value, size_t line, void *arg)
     char what[64];
     run_begin(&r);
     (void)snprintf(what, sizeof what, "for_restore.jsonl:%zu", line);
-    const struct label state[] = { { STR("__name__"), STR("ALERTS_FOR_STATE") }, { STR("alertname"), STR("A") } };
-    const struct rule_spec rule = { .is_alert = true, .name = STR("A"), .expr = STR("vector(1)"),
+    const struct label state[] = { { STR("__name__"), STR("ALERTS_FOR_STATE") },
+                                   { STR("alertname"), STR("A") } };
+    const struct rule_spec rule = { .is_alert = true,
+                                    .name = STR("A"),
+                                    .expr = STR("vector(1)"),
                                     .for_ms = shared_get_int(value, "for_seconds", 0) * 1000 };
-    const struct rule_group_spec spec = { .name = STR("g"), .rules = &rule, .rules_count = 1, .interval_ms = 1000,
-                                          .query_offset_ms = RULE_OFFSET_DEFAULT, .restores = true };
+    const struct rule_group_spec spec = { .name = STR("g"),
+                                          .rules = &rule,
+                                          .rules_count = 1,
+                                          .interval_ms = 1000,
+                                          .query_offset_ms = RULE_OFFSET_DEFAULT,
+                                          .restores = true };
     r.world.grace_ms = shared_get_int(value, "grace_seconds", 0) * 1000;
     r.world.outage_tolerance_ms = shared_get_int(value, "outage_tolerance_seconds", 0) * 1000;
     r.groups[r.groups_count++] = rule_group_new(&spec, &err);
@@ -364,15 +400,18 @@ static void restore_case(const json_t *value, size_t line, void *arg)
         (double)shared_get_int(value, "stored_active_at", 0));
     int64_t at = shared_get_int(value, "restore_at", 0);
     for (int64_t t = at - 1; t <= at; t++) {
-        const struct rule_turn turn = { .at = t * RULE_NS_PER_SECOND, .now = t * RULE_NS_PER_SECOND };
+        const struct rule_turn turn = { .at = t * RULE_NS_PER_SECOND,
+                                        .now = t * RULE_NS_PER_SECOND };
         rule_group_evaluate(r.groups[0], &r.world, &turn);
     }
     rule_time got = RULE_NEVER;
     const struct rule_reader reader = { .arg = &got, .rule = see_active_at };
     rule_group_read(r.groups[0], &reader);
     int64_t want = shared_get_int(value, "new_active_at", at - 1);
-    got == want * RULE_NS_PER_SECOND ? shared_pass()
-                                     : shared_fail(what, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND), (long long)want);
+    got == want *RULE_NS_PER_SECOND
+        ? shared_pass()
+        : shared_fail(what, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND),
+                      (long long)want);
     run_end(&r);
 }
 

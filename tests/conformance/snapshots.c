@@ -10,7 +10,8 @@
 
 static struct wire_time read_time(const json_t *t)
 {
-    return (struct wire_time){ shared_get_int(t, "seconds", 0), (int32_t)shared_get_int(t, "nanos", 0) };
+    return (struct wire_time){ shared_get_int(t, "seconds", 0),
+                               (int32_t)shared_get_int(t, "nanos", 0) };
 }
 
 static bool same_time(struct wire_time a, const json_t *t)
@@ -24,7 +25,8 @@ static bool same_list(const uint64_t *v, size_t n, const json_t *list)
         return false;
     for (size_t i = 0; i < n; i++) {
         uint64_t want;
-        if (!num_parse_u64(str_c(json_string_value(json_array_get(list, i))), 10, &want) || want != v[i])
+        if (!num_parse_u64(str_c(json_string_value(json_array_get(list, i))), 10, &want) ||
+            want != v[i])
             return false;
     }
     return true;
@@ -32,15 +34,18 @@ static bool same_list(const uint64_t *v, size_t n, const json_t *list)
 
 static void check_entry(struct nflog *log, const json_t *value)
 {
-    const json_t *entry = json_object_get(value, "entry"), *receiver = json_object_get(entry, "receiver");
-    struct nflog_receiver r = { shared_get_str(receiver, "group_name"), shared_get_str(receiver, "integration"),
+    const json_t *entry = json_object_get(value, "entry"),
+                 *receiver = json_object_get(entry, "receiver");
+    struct nflog_receiver r = { shared_get_str(receiver, "group_name"),
+                                shared_get_str(receiver, "integration"),
                                 (uint32_t)shared_get_int(receiver, "idx", 0) };
     struct buf key = { 0 };
     struct arena a;
     struct nflog_entry e;
     arena_init(&a, ARENA_NO_LIMIT);
     nflog_key_write(&key, shared_get_str(entry, "group_key"), &r);
-    bool ok = nflog_query(log, &a, buf_view(&key), &e) && str_eq(e.group_key, shared_get_str(entry, "group_key")) &&
+    bool ok = nflog_query(log, &a, buf_view(&key), &e) &&
+              str_eq(e.group_key, shared_get_str(entry, "group_key")) &&
               same_time(e.timestamp, json_object_get(entry, "timestamp")) &&
               same_time(e.expires_at, json_object_get(value, "expires_at")) &&
               same_list(e.firing, e.firing_count, json_object_get(entry, "firing_alerts")) &&
@@ -66,7 +71,7 @@ static void check_nflog(void)
         shared_check_str("nflog.bin written again", buf_view(&again), buf_view(&file));
         json_t *list = shared_json("alertmanager/snapshots/nflog.json"), *value;
         size_t i;
-        json_array_foreach(list, i, value)
+        json_array_foreach (list, i, value)
             check_entry(log, value);
         json_decref(list);
     }
@@ -83,7 +88,8 @@ static bool same_matchers(const struct silence *s, const json_t *list)
     for (size_t i = 0; i < s->sets[0].n; i++) {
         const json_t *want = json_array_get(list, i);
         const struct matcher *m = &s->sets[0].v[i];
-        if (m->op != ops[shared_get_int(want, "type", 0) & 3] || !str_eq(m->name, shared_get_str(want, "name")) ||
+        if (m->op != ops[shared_get_int(want, "type", 0) & 3] ||
+            !str_eq(m->name, shared_get_str(want, "name")) ||
             !str_eq(m->value, shared_get_str(want, "pattern")))
             return false;
     }
@@ -121,7 +127,7 @@ static void check_silences(void)
         shared_check_str("silences.bin written again", buf_view(&again), buf_view(&file));
         json_t *list = shared_json("alertmanager/snapshots/silences.json"), *value;
         size_t i;
-        json_array_foreach(list, i, value)
+        json_array_foreach (list, i, value)
             check_silence(st, value);
         json_decref(list);
     }

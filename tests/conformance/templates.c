@@ -37,7 +37,8 @@ static bool read_data(struct arena *a, struct str name, struct render_data *data
     struct buf b = { 0 };
     struct err err = { 0 };
     snprintf(path, sizeof path, "alertmanager/templates/data/%.*s.json", STR_ARG(name));
-    bool ok = shared_read(path, &b) && render_data_from_json(a, arena_str(a, buf_view(&b)), data, &err);
+    bool ok =
+        shared_read(path, &b) && render_data_from_json(a, arena_str(a, buf_view(&b)), data, &err);
     if (!ok)
         shared_fail(path, "%s", err.text);
     buf_deinit(&b);
@@ -68,8 +69,12 @@ static void run_case(const json_t *value, size_t line, void *arg)
     arena_init(&arena, ARENA_NO_LIMIT);
     buf_printf(&what, "%zu %.*s %.*s", line, STR_ARG(shared_get_str(value, "id")), STR_ARG(text));
     if (read_data(&arena, shared_get_str(value, "data"), &data)) {
-        struct template_hooks hooks = { .arg = f, .zone = find_zone, .route_labels = data.route_labels };
-        struct template_run run = { .data = render_data_value(&data), .arena = &arena, .hooks = &hooks,
+        struct template_hooks hooks = { .arg = f,
+                                        .zone = find_zone,
+                                        .route_labels = data.route_labels };
+        struct template_run run = { .data = render_data_value(&data),
+                                    .arena = &arena,
+                                    .hooks = &hooks,
                                     .now = { 1700000000, 0 } };
         bool ok = html ? template_render_html(f->renderer, &run, text, &out, &err)
                        : template_render_text(f->renderer, &run, text, &out, &err);

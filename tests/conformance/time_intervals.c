@@ -36,7 +36,8 @@ static bool read_times(const json_t *list, struct field *f, struct err *err)
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = json_array_get(list, i);
-        if (!interval_parse_times(shared_get_str(one, "start_time"), shared_get_str(one, "end_time"), &f->v[i], err))
+        if (!interval_parse_times(shared_get_str(one, "start_time"),
+                                  shared_get_str(one, "end_time"), &f->v[i], err))
             return false;
     }
     return true;
@@ -46,7 +47,8 @@ static bool read_times(const json_t *list, struct field *f, struct err *err)
  * ask about containment only, so the range counts, which is filled in before the pair is judged. */
 static bool parse_days_unpaired(struct str text, struct interval_range *r, struct err *err)
 {
-    return interval_parse_days_of_month(text, r, err) || str_contains(err_text(err), STR("is always before start day"));
+    return interval_parse_days_of_month(text, r, err) ||
+           str_contains(err_text(err), STR("is always before start day"));
 }
 
 static bool read_texts(const json_t *list, struct field *f, struct err *err)

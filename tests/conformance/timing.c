@@ -22,7 +22,7 @@ static const json_t *recorded(const struct replay *r, struct str name, size_t n)
 {
     const json_t *list = json_object_get(r->doc, "received"), *item;
     size_t i;
-    json_array_foreach(list, i, item)
+    json_array_foreach (list, i, item)
         if (str_eq(shared_get_str(item, "case"), name) && n-- == 0)
             return item;
     return NULL;
@@ -65,18 +65,21 @@ static void configure(struct replay *r)
     size_t i;
     arena_init(&a, ARENA_NO_LIMIT);
     struct buf receivers = { 0 };
-    buf_c(&yaml, "route:\n  receiver: none\n  group_by: [case]\n  group_wait: 1s\n  group_interval: 2s\n"
-                 "  repeat_interval: 1h\n  routes:\n");
+    buf_c(&yaml,
+          "route:\n  receiver: none\n  group_by: [case]\n  group_wait: 1s\n  group_interval: 2s\n"
+          "  repeat_interval: 1h\n  routes:\n");
     buf_c(&receivers, "receivers:\n- name: none\n");
-    json_array_foreach(json_object_get(r->doc, "posted"), i, item)
-    {
+    json_array_foreach (json_object_get(r->doc, "posted"), i, item) {
         struct str name = shared_get_str(item, "case");
         if (map_put(&seen, arena_str(&a, name), r))
             continue;
-        buf_printf(&yaml, "  - receiver: %.*s\n    matchers: ['case=\"%.*s\"']\n", STR_ARG(name), STR_ARG(name));
+        buf_printf(&yaml, "  - receiver: %.*s\n    matchers: ['case=\"%.*s\"']\n", STR_ARG(name),
+                   STR_ARG(name));
         if (str_eq(name, STR("basic")))
             buf_c(&yaml, "    repeat_interval: 4s\n");
-        buf_printf(&receivers, "- name: %.*s\n  webhook_configs:\n  - url: http://capture.test/\n    send_resolved: %s\n",
+        buf_printf(&receivers,
+                   "- name: %.*s\n  webhook_configs:\n  - url: http://capture.test/\n    "
+                   "send_resolved: %s\n",
                    STR_ARG(name), str_eq(name, STR("noresolved")) ? "false" : "true");
     }
     buf_str(&yaml, buf_view(&receivers));
@@ -91,7 +94,8 @@ static void post(struct replay *r, const json_t *item)
 {
     char labels[128];
     struct str name = shared_get_str(item, "case"), n = shared_get_str(item, "n");
-    (void)snprintf(labels, sizeof labels, "alertname=T,case=%.*s,n=%.*s", STR_ARG(name), STR_ARG(n));
+    (void)snprintf(labels, sizeof labels, "alertname=T,case=%.*s,n=%.*s", STR_ARG(name),
+                   STR_ARG(n));
     alert_world_post_at(&r->w, labels, offset_ms(shared_get_str(item, "startsAt")),
                         offset_ms(shared_get_str(item, "endsAt")));
 }
@@ -101,7 +105,7 @@ static bool same_content(const struct alert_world_sent *s, const json_t *want)
     const json_t *list = json_object_get(want, "alerts"), *pair;
     struct buf text = { 0 };
     size_t i;
-    json_array_foreach(list, i, pair) {
+    json_array_foreach (list, i, pair) {
         if (i)
             buf_byte(&text, ' ');
         buf_c(&text, json_string_value(json_array_get(pair, 0)));
@@ -116,7 +120,8 @@ static bool same_content(const struct alert_world_sent *s, const json_t *want)
 
 static bool in_time(struct str name, size_t n, double at, double before, double want)
 {
-    if (str_eq(name, STR("f500")) && n > 0) { /* jitter of a half to one and a half on nominal waits */
+    if (str_eq(name, STR("f500")) &&
+        n > 0) { /* jitter of a half to one and a half on nominal waits */
         double nominal = 0.5;
         for (size_t i = 1; i < n; i++)
             nominal *= 1.5;
@@ -145,8 +150,8 @@ static void check_case(const struct replay *r, struct str name, double end)
         }
         double want_at = json_number_value(json_object_get(want, "at"));
         if (!in_time(name, n, at, before, want_at) || !same_content(s, want)) {
-            shared_fail("timing", "%.*s: call %zu at %.2f s with %.*s, recorded at %.2f s", STR_ARG(name), n + 1, at,
-                        STR_ARG(s->alerts), want_at);
+            shared_fail("timing", "%.*s: call %zu at %.2f s with %.*s, recorded at %.2f s",
+                        STR_ARG(name), n + 1, at, STR_ARG(s->alerts), want_at);
             return;
         }
         before = at;
@@ -169,23 +174,24 @@ int main(void)
     r.w.answer = answer;
     r.w.answer_arg = &r;
     configure(&r);
-    const json_t *item, *posted = json_object_get(r.doc, "posted"), *received = json_object_get(r.doc, "received");
+    const json_t *item, *posted = json_object_get(r.doc, "posted"),
+                        *received = json_object_get(r.doc, "received");
     size_t i;
     double now = 0, end = 0;
-    json_array_foreach(posted, i, item) {
+    json_array_foreach (posted, i, item) {
         double at = json_number_value(json_object_get(item, "at"));
         if (at > now)
             alert_world_run(&r.w, (int64_t)lround((at - now) * 1000));
         now = at;
         post(&r, item);
     }
-    json_array_foreach(received, i, item)
+    json_array_foreach (received, i, item)
         if (json_number_value(json_object_get(item, "at")) > end)
             end = json_number_value(json_object_get(item, "at"));
     end += 0.5;
     alert_world_run(&r.w, (int64_t)lround((end - now) * 1000));
     struct map seen = { 0 };
-    json_array_foreach(posted, i, item) {
+    json_array_foreach (posted, i, item) {
         struct str name = shared_get_str(item, "case");
         if (!map_put(&seen, name, &r))
             check_case(&r, name, end);

@@ -22,10 +22,12 @@ static bool floats_decode(struct str bytes, const json_t *samples)
 {
     struct columns c = { 0 };
     struct err err = { 0 };
-    bool ok = chunk_decode(CHUNK_XOR, bytes, INT64_MIN, INT64_MAX, &c, &err) && c.n == json_array_size(samples);
+    bool ok = chunk_decode(CHUNK_XOR, bytes, INT64_MIN, INT64_MAX, &c, &err) &&
+              c.n == json_array_size(samples);
     for (size_t i = 0; ok && i < c.n; i++) {
         const json_t *s = json_array_get(samples, i);
-        ok = c.t[i] == json_integer_value(json_array_get(s, 0)) && f64_bits(c.v[i]) == bits_of(json_array_get(s, 1));
+        ok = c.t[i] == json_integer_value(json_array_get(s, 0)) &&
+             f64_bits(c.v[i]) == bits_of(json_array_get(s, 1));
     }
     columns_deinit(&c);
     return ok;
@@ -109,8 +111,8 @@ static double *floats(struct arena *a, const json_t *v, size_t *n)
 }
 
 /* A sample of a case: layout from `layout`, buckets under the keys p and n. */
-static struct histogram_sample sample_of(struct arena *a, const json_t *layout, const json_t *s, const char *p,
-                                         const char *n, bool is_float)
+static struct histogram_sample sample_of(struct arena *a, const json_t *layout, const json_t *s,
+                                         const char *p, const char *n, bool is_float)
 {
     struct histogram_sample out = { .t = json_integer_value(json_object_get(s, "t")) };
     bool stale = json_is_true(json_object_get(s, "stale"));
@@ -124,8 +126,10 @@ static struct histogram_sample sample_of(struct arena *a, const json_t *layout, 
             h->zero_threshold = number(json_object_get(layout, "zero_threshold"));
             h->count = number(json_object_get(s, "count"));
             h->zero_count = number(json_object_get(s, "zero_count"));
-            h->positive.spans = spans(a, json_object_get(layout, "pspans"), &h->positive.spans_count);
-            h->negative.spans = spans(a, json_object_get(layout, "nspans"), &h->negative.spans_count);
+            h->positive.spans =
+                spans(a, json_object_get(layout, "pspans"), &h->positive.spans_count);
+            h->negative.spans =
+                spans(a, json_object_get(layout, "nspans"), &h->negative.spans_count);
             h->positive.buckets = floats(a, json_object_get(s, p), &h->positive.buckets_count);
             h->negative.buckets = floats(a, json_object_get(s, n), &h->negative.buckets_count);
         }
@@ -162,29 +166,36 @@ static bool same_float(const struct histogram_reader *r, const struct histogram_
     return r->t == want->t && float_histogram_eq(&got, want->fh);
 }
 
-static bool histograms_decode(struct arena *a, struct str bytes, bool is_float, const json_t *decoded)
+static bool histograms_decode(struct arena *a, struct str bytes, bool is_float,
+                              const json_t *decoded)
 {
     struct histogram_reader r;
     struct err err = { 0 };
     const json_t *samples = json_object_get(decoded, "samples");
-    bool ok = histogram_reader_init(&r, is_float ? 3 : 2, (const uint8_t *)bytes.p, bytes.n, a, &err) &&
-              r.n == json_array_size(samples) && r.flag >> 6 == shared_get_int(decoded, "counter_reset", -1);
+    bool ok =
+        histogram_reader_init(&r, is_float ? 3 : 2, (const uint8_t *)bytes.p, bytes.n, a, &err) &&
+        r.n == json_array_size(samples) &&
+        r.flag >> 6 == shared_get_int(decoded, "counter_reset", -1);
     for (size_t i = 0; ok && i < r.n; i++) {
-        struct histogram_sample want = sample_of(a, decoded, json_array_get(samples, i), "p", "n", is_float);
-        ok = histogram_reader_next(&r, &err) && (is_float ? same_float(&r, &want) : same_int(&r, &want));
+        struct histogram_sample want =
+            sample_of(a, decoded, json_array_get(samples, i), "p", "n", is_float);
+        ok = histogram_reader_next(&r, &err) &&
+             (is_float ? same_float(&r, &want) : same_int(&r, &want));
     }
     return ok;
 }
 
 /* The decoded samples, written again with the chunk's own flag. */
-static bool histograms_encode(struct arena *a, struct str bytes, bool is_float, const json_t *decoded)
+static bool histograms_encode(struct arena *a, struct str bytes, bool is_float,
+                              const json_t *decoded)
 {
     struct histogram_chunk c = { 0 };
     const json_t *samples = json_object_get(decoded, "samples");
     bool ok = true;
     enum reset_flag flag = (enum reset_flag)(bytes.p[2] & 0xc0), next;
     for (size_t i = 0; ok && i < json_array_size(samples); i++) {
-        struct histogram_sample s = sample_of(a, decoded, json_array_get(samples, i), "p", "n", is_float);
+        struct histogram_sample s =
+            sample_of(a, decoded, json_array_get(samples, i), "p", "n", is_float);
         if (flag == FLAG_GAUGE && s.h) {
             struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
             *h = *s.h;
@@ -201,7 +212,8 @@ static bool histograms_encode(struct arena *a, struct str bytes, bool is_float, 
         else
             ok = histogram_chunk_append(&c, &s, &next);
     }
-    ok = ok && histogram_chunk_bytes(&c) <= bytes.n && memcmp(c.out.p, bytes.p, histogram_chunk_bytes(&c)) == 0;
+    ok = ok && histogram_chunk_bytes(&c) <= bytes.n &&
+         memcmp(c.out.p, bytes.p, histogram_chunk_bytes(&c)) == 0;
     histogram_chunk_deinit(&c);
     return ok;
 }
@@ -216,7 +228,8 @@ static bool histograms_cut(struct arena *a, const json_t *c)
     for (size_t i = 0; ok && i <= json_array_size(appended); i++) {
         const json_t *s = json_array_get(appended, i), *want = json_array_get(chunks, chunk);
         bool end = !s || json_integer_value(json_object_get(s, "t")) >
-                             json_integer_value(json_object_get(json_array_get(chunks, json_array_size(chunks) - 1), "maxt"));
+                             json_integer_value(json_object_get(
+                                 json_array_get(chunks, json_array_size(chunks) - 1), "maxt"));
         enum reset_flag flag = FLAG_UNKNOWN;
         bool is_float = json_is_true(json_object_get(s, "float"));
         struct histogram_sample sample = { 0 };
@@ -228,14 +241,16 @@ static bool histograms_cut(struct arena *a, const json_t *c)
         }
         if (open.n) {
             struct buf bytes = { 0 };
-            ok = want && shared_unhex(shared_get_str(want, "bytes"), &bytes) && histogram_chunk_bytes(&open) <= bytes.n &&
-                 memcmp(open.out.p, bytes.p, 2) == 0 && memcmp(open.out.p + 3, bytes.p + 3, histogram_chunk_bytes(&open) - 3) == 0;
+            ok = want && shared_unhex(shared_get_str(want, "bytes"), &bytes) &&
+                 histogram_chunk_bytes(&open) <= bytes.n && memcmp(open.out.p, bytes.p, 2) == 0 &&
+                 memcmp(open.out.p + 3, bytes.p + 3, histogram_chunk_bytes(&open) - 3) == 0;
             buf_deinit(&bytes);
             chunk++;
         }
         if (end)
             break;
-        histogram_chunk_start(&open, &sample, open.n ? flag : histogram_chunk_first_flag(NULL, &sample));
+        histogram_chunk_start(&open, &sample,
+                              open.n ? flag : histogram_chunk_first_flag(NULL, &sample));
         at++;
     }
     ok = ok && chunk == json_array_size(chunks) && at == chunk;
@@ -249,7 +264,8 @@ static void histogram_case(const char *name, const json_t *c)
     const json_t *chunks = json_object_get(c, "chunks");
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < json_array_size(chunks); i++) {
-        const json_t *chunk = json_array_get(chunks, i), *decoded = json_object_get(chunk, "decoded");
+        const json_t *chunk = json_array_get(chunks, i),
+                     *decoded = json_object_get(chunk, "decoded");
         struct buf bytes = { 0 };
         bool is_float = str_eq(shared_get_str(chunk, "encoding"), STR("floathistogram"));
         if (!str_contains(shared_get_str(chunk, "encoding"), STR("histogram")))

@@ -35,7 +35,8 @@ static bool run(const char *fmt, ...)
 
 static bool unpack(const char *archive)
 {
-    return run("rm -rf '%s' && mkdir -p '%s' && tar -C '%s' -xzf '%s'", scratch, scratch, scratch, shared_path(archive));
+    return run("rm -rf '%s' && mkdir -p '%s' && tar -C '%s' -xzf '%s'", scratch, scratch, scratch,
+               shared_path(archive));
 }
 
 static bool read_gz(const char *file, struct buf *out)
@@ -52,8 +53,12 @@ static struct tsdb *open_dir(int64_t ooo_ms, bool snapshot, struct err *err)
     struct buf dir = { 0 };
     struct tsdb *db = NULL;
     buf_printf(&dir, "%s/data", scratch);
-    struct tsdb_options o = { .fs = fs_posix(), .dir = buf_view(&dir), .out_of_order_ms = ooo_ms, .exemplars_max = 100000,
-                              .snapshot_on_shutdown = snapshot, .seed = 1 };
+    struct tsdb_options o = { .fs = fs_posix(),
+                              .dir = buf_view(&dir),
+                              .out_of_order_ms = ooo_ms,
+                              .exemplars_max = 100000,
+                              .snapshot_on_shutdown = snapshot,
+                              .seed = 1 };
     bool ok = tsdb_open(&o, 1, &db, err);
     buf_deinit(&dir);
     return ok ? db : NULL;
@@ -152,7 +157,8 @@ static bool same_value(const char *text, double v)
     return f64_bits(want) == f64_bits(v) || (want != want && v != v);
 }
 
-static struct series *find_series(struct querier *q, struct arena *a, struct labels ls, struct err *err)
+static struct series *find_series(struct querier *q, struct arena *a, struct labels ls,
+                                  struct err *err)
 {
     struct matcher *v = arena_alloc_array(a, ls.n + 1, sizeof *v);
     struct matchers ms = { v, ls.n };
@@ -174,7 +180,8 @@ static void compare_series(const char *what, struct querier *q, struct arena *a,
     struct labels ls;
     struct columns c = { 0 };
     struct err err = { 0 };
-    const json_t *values = json_object_get(r, "values"), *histograms = json_object_get(r, "histograms");
+    const json_t *values = json_object_get(r, "values"),
+                 *histograms = json_object_get(r, "histograms");
     metric_labels(a, json_object_get(r, "metric"), &ls);
     struct series *s = find_series(q, a, ls, &err);
     struct buf name = { 0 };
@@ -194,14 +201,16 @@ static void compare_series(const char *what, struct querier *q, struct arena *a,
             continue;
         const json_t *pair = json_array_get(histograms, hn++), *h = json_array_get(pair, 1);
         int64_t t = (int64_t)(json_number_value(json_array_get(pair, 0)) * 1000 + 0.5);
-        ok = h && t == c.ht[i] && same_value(json_string_value(json_object_get(h, "count")), c.h[i]->count) &&
+        ok = h && t == c.ht[i] &&
+             same_value(json_string_value(json_object_get(h, "count")), c.h[i]->count) &&
              same_value(json_string_value(json_object_get(h, "sum")), c.h[i]->sum);
     }
     if (ok && n == json_array_size(values) && hn == json_array_size(histograms))
         shared_pass();
     else
-        shared_fail(name.p, "%s; %zu floats, want %zu; %zu histograms, want %zu %s", s ? "differs" : "not found", c.n,
-                    json_array_size(values), c.hn, json_array_size(histograms), err.text);
+        shared_fail(name.p, "%s; %zu floats, want %zu; %zu histograms, want %zu %s",
+                    s ? "differs" : "not found", c.n, json_array_size(values), c.hn,
+                    json_array_size(histograms), err.text);
     columns_deinit(&c);
     buf_deinit(&name);
 }
@@ -225,7 +234,8 @@ static void compare_exemplars(const char *what, struct querier *q, const json_t 
     if (total == expected && n == json_array_size(want))
         shared_pass();
     else
-        shared_fail(what, "%zu exemplars of %zu series, want %zu of %zu", total, n, expected, json_array_size(want));
+        shared_fail(what, "%zu exemplars of %zu series, want %zu of %zu", total, n, expected,
+                    json_array_size(want));
 }
 
 static void compare_answers(const char *what, struct tsdb *db, const char *expect_file)
@@ -335,7 +345,8 @@ static void damaged_case(const char *name, const json_t *c)
     } else {
         struct buf summary = { 0 };
         buf_c(&summary, shared_path("tsdb/wal-corrupt/cases-summary.json"));
-        if (!run("python3 '%s' '%s' '%s' '%s/data'", shared_path("tsdb/tools/mutate.py"), summary.p, name, scratch)) {
+        if (!run("python3 '%s' '%s' '%s' '%s/data'", shared_path("tsdb/tools/mutate.py"), summary.p,
+                 name, scratch)) {
             shared_fail(what.p, "cannot apply the damage");
         } else {
             struct tsdb *db = open_dir(0, false, &err);
@@ -343,10 +354,13 @@ static void damaged_case(const char *name, const json_t *c)
             if (db)
                 count_series(db, &series, &samples);
             if ((db != NULL) != starts)
-                shared_fail(what.p, "%s: %s", db ? "starts, but should refuse" : "refuses", err.text);
-            else if (db && (series != (size_t)shared_get_int(c, "series", -1) || samples != (size_t)shared_get_int(c, "samples", -1)))
+                shared_fail(what.p, "%s: %s", db ? "starts, but should refuse" : "refuses",
+                            err.text);
+            else if (db && (series != (size_t)shared_get_int(c, "series", -1) ||
+                            samples != (size_t)shared_get_int(c, "samples", -1)))
                 shared_fail(what.p, "%zu series, %zu samples; want %lld, %lld", series, samples,
-                            (long long)shared_get_int(c, "series", -1), (long long)shared_get_int(c, "samples", -1));
+                            (long long)shared_get_int(c, "series", -1),
+                            (long long)shared_get_int(c, "samples", -1));
             else
                 shared_pass();
             tsdb_close(db);
@@ -359,13 +373,19 @@ static void damaged_case(const char *name, const json_t *c)
 int main(void)
 {
     static const struct fixture fixtures[] = {
-        { "openmetrics/data.tar.gz", "tsdb/openmetrics/expect.json.gz", "tsdb/openmetrics/dump.txt.gz", 0, false },
-        { "tombstones/data.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz", 0, false },
-        { "tombstones/data-cleaned.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz", 0, false },
-        { "scraped/data.tar.gz", "tsdb/scraped/expect.json.gz", "tsdb/scraped/dump.txt.gz", 20 * 60000, false },
+        { "openmetrics/data.tar.gz", "tsdb/openmetrics/expect.json.gz",
+          "tsdb/openmetrics/dump.txt.gz", 0, false },
+        { "tombstones/data.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz",
+          0, false },
+        { "tombstones/data-cleaned.tar.gz", "tsdb/tombstones/expect.json.gz",
+          "tsdb/tombstones/dump.txt.gz", 0, false },
+        { "scraped/data.tar.gz", "tsdb/scraped/expect.json.gz", "tsdb/scraped/dump.txt.gz",
+          20 * 60000, false },
         { "wal-corrupt/base.tar.gz", "tsdb/wal-corrupt/base-expect.json.gz", NULL, 0, false },
-        { "chunk-snapshot/data-clean.tar.gz", "tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0, true },
-        { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0, true },
+        { "chunk-snapshot/data-clean.tar.gz", "tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0,
+          true },
+        { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0,
+          true },
     };
     shared_begin("tsdb_dirs");
     snprintf(scratch, sizeof scratch, "/tmp/tocsin-tsdb-dirs.%ld", (long)getpid());

@@ -1,6 +1,7 @@
 """Acknowledgements in running servers: repeats, later alerts, restarts, replication and Alertmanager peers.
 
 The absence of a repeat is checked through tocsin_notification_repeats_skipped_total, which grows at each flush that would have sent one."""
+
 import pytest
 
 from cluster_lib import *
@@ -15,7 +16,15 @@ NAMESPACE = {"namespace": "x"}
 
 
 def ctl_ack(server, *arguments):
-    return run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "alert", "ack", *arguments])
+    return run(
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{server.port}",
+            "alert",
+            "ack",
+            *arguments,
+        ]
+    )
 
 
 def acknowledge(server, *arguments):
@@ -87,12 +96,25 @@ def test_ack_is_replicated_and_survives_a_crash():
 
     # Each replica receives the alert from another server of a Prometheus HA pair.
     for node, age in (first, 60), (second, 30):
-        post_alerts(node.port, {**alert("A", NAMESPACE, starts=time.time() - age), "generatorURL": f"http://prometheus-{age}/graph"})
+        post_alerts(
+            node.port,
+            {
+                **alert("A", NAMESPACE, starts=time.time() - age),
+                "generatorURL": f"http://prometheus-{age}/graph",
+            },
+        )
     [ack_id] = acknowledge(first, "A", "--comment=rolling back")
     expect_no_repeats(sink, first, second)
 
-    text = lambda: [e["text"] for e in get_json(second.port, "/api/v2/tocsin/events?kind=silence&filter=alertname%3DA")["events"]]
-    assert wait_for("the history event", text)[0].startswith("acknowledgement of 1 alert by ann: rolling back, expires ")
+    text = lambda: [
+        e["text"]
+        for e in get_json(second.port, "/api/v2/tocsin/events?kind=silence&filter=alertname%3DA")[
+            "events"
+        ]
+    ]
+    assert wait_for("the history event", text)[0].startswith(
+        "acknowledgement of 1 alert by ann: rolling back, expires "
+    )
 
     second.kill()
     first.kill()
@@ -114,7 +136,9 @@ def test_alertmanager_peer_keeps_notifying():
 
     expect_repeats(sink)
     assert acknowledged(tocsin) == 1
-    assert [a["status"]["state"] for a in get_json(alertmanager.port, "/api/v2/alerts")] == ["active"]
+    assert [a["status"]["state"] for a in get_json(alertmanager.port, "/api/v2/alerts")] == [
+        "active"
+    ]
 
 
 def test_ctl_splits_a_large_selection_and_rejects_an_empty_one():

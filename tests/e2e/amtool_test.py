@@ -1,6 +1,7 @@
 """Debian's amtool, every command that it has: against tocsin it prints what it prints against Debian's Alertmanager in the same
 state, but for ids, times and what names the program itself. And tocsinctl, called amtool, repeats the session that was recorded of
 amtool 0.25 against an Alertmanager 0.25."""
+
 import concurrent.futures
 import difflib
 import re
@@ -33,9 +34,18 @@ receivers:
 """
 BASE = int(time.time())
 UNKNOWN = "00000000-0000-4000-8000-000000000000"
-IMPORTED = json.dumps([{"matchers": [{"name": "imp", "value": v, "isRegex": False, "isEqual": True}],
-                        "startsAt": "2035-01-01T00:00:00.000Z", "endsAt": "2035-02-01T00:00:00.000Z", "createdBy": "i",
-                        "comment": "imported"} for v in ("a", "b")])
+IMPORTED = json.dumps(
+    [
+        {
+            "matchers": [{"name": "imp", "value": v, "isRegex": False, "isEqual": True}],
+            "startsAt": "2035-01-01T00:00:00.000Z",
+            "endsAt": "2035-02-01T00:00:00.000Z",
+            "createdBy": "i",
+            "comment": "imported",
+        }
+        for v in ("a", "b")
+    ]
+)
 
 # (arguments, standard input, name under which the id that is printed is kept); @name@ stands for a kept id.
 COMMANDS = []
@@ -46,20 +56,56 @@ def do(*args, stdin=None, keep=None):
 
 
 for output in ("simple", "extended", "json"):
-    for verb in (("alert", "query"), ("silence", "query"), ("silence", "query", "--expired"), ("cluster", "show"), ("config", "show")):
+    for verb in (
+        ("alert", "query"),
+        ("silence", "query"),
+        ("silence", "query", "--expired"),
+        ("cluster", "show"),
+        ("config", "show"),
+    ):
         do("-o", output, *verb)
 do("alert")
 do("silence")
 do("cluster")
 do("config")
-for filters in (("Disk",), ("alertname=Disk",), ("alertname=~D.*",), ("alertname!=Disk", "team=a"), ('team!~"b.*"',), ("nope",),
-                ("-i",), ("-s",), ("-a",), ("-u",), ("-i", "-s", "-a"), ("-r", "team-a"), ("-r", "team-.*", "-o", "extended"),
-                ("-r", "("), ('a=~"("',), ('x=y=z"',), ("Disk", "cluster=c1"), ("Disk", "Disk"), ("team=",), ('team!=""',),
-                ("severity=critical", "-s"), ("--", "Disk"), ("žluť",), ('text="two\nlines"',)):
+for filters in (
+    ("Disk",),
+    ("alertname=Disk",),
+    ("alertname=~D.*",),
+    ("alertname!=Disk", "team=a"),
+    ('team!~"b.*"',),
+    ("nope",),
+    ("-i",),
+    ("-s",),
+    ("-a",),
+    ("-u",),
+    ("-i", "-s", "-a"),
+    ("-r", "team-a"),
+    ("-r", "team-.*", "-o", "extended"),
+    ("-r", "("),
+    ('a=~"("',),
+    ('x=y=z"',),
+    ("Disk", "cluster=c1"),
+    ("Disk", "Disk"),
+    ("team=",),
+    ('team!=""',),
+    ("severity=critical", "-s"),
+    ("--", "Disk"),
+    ("žluť",),
+    ('text="two\nlines"',),
+):
     do("alert", "query", *filters)
 do("--date.format=2006-01-02", "alert", "query")
-do("alert", "add", "Added", "node=n1", "--annotation=summary=hello world", "--start=2024-01-01T00:00:00Z",
-   "--end=2036-01-01T00:00:00Z", "--generator-url=http://g/x?y=z")
+do(
+    "alert",
+    "add",
+    "Added",
+    "node=n1",
+    "--annotation=summary=hello world",
+    "--start=2024-01-01T00:00:00Z",
+    "--end=2036-01-01T00:00:00Z",
+    "--generator-url=http://g/x?y=z",
+)
 do("alert", "add", 'alertname="Q uoted"', "severity=info", "--end=2036-01-01T00:00:00Z")
 do("alert", "add", "NoTimes", "severity=info")
 do("alert", "add", "Backwards", "--start=2036-01-02T00:00:00Z", "--end=2036-01-01T00:00:00Z")
@@ -69,17 +115,49 @@ do("alert", "add")
 do("alert", "add", "BadUrl", "--generator-url=::")
 do("-o", "extended", "alert", "query", "Added")
 do("alert", "query", "severity=info")
-for filters in (("-q",), ("--expired", "-q"), ("--expired", "--within=1h"), ("--within=4h"), ("--within=1h",), ("--created-by=ann",),
-                ("--created-by=nobody",), ("alertname=Disk",), ("Disk",), ('team=~"b.*"',), ("nope=1",), ("x",), ('a=~"("',)):
+for filters in (
+    ("-q",),
+    ("--expired", "-q"),
+    ("--expired", "--within=1h"),
+    ("--within=4h"),
+    ("--within=1h",),
+    ("--created-by=ann",),
+    ("--created-by=nobody",),
+    ("alertname=Disk",),
+    ("Disk",),
+    ('team=~"b.*"',),
+    ("nope=1",),
+    ("x",),
+    ('a=~"("',),
+):
     do("silence", "query", *((filters,) if isinstance(filters, str) else filters))
 do("silence", "add", "foo", "bar=baz", "-c", "c1", "-a", "me", "-d", "2h", keep="new")
-do("silence", "add", 'alertname=~"b.*"', "severity!=info", 'z!~"q|r"', "-c", "two words", "-a", "bob",
-   "--start=2030-01-01T00:00:00Z", "--end=2031-01-01T00:00:00Z", keep="later")
+do(
+    "silence",
+    "add",
+    'alertname=~"b.*"',
+    "severity!=info",
+    'z!~"q|r"',
+    "-c",
+    "two words",
+    "-a",
+    "bob",
+    "--start=2030-01-01T00:00:00Z",
+    "--end=2031-01-01T00:00:00Z",
+    keep="later",
+)
 do("silence", "add", "w=1", "-c", "week", "-a", "me", "-d", "1w2d", keep="week")
-for wrong in (("foo",), ("-c", "x"), ("foo", "-c", "x", "-d", "0s"), ("foo", "-c", "x", "-d", "abc"), ('a=~"("', "-c", "x"),
-              ("foo", "-c", "x", "--start=2030-01-02T00:00:00Z", "--end=2030-01-01T00:00:00Z"),
-              ("a=~.*", "-c", "x", "-a", "me"), ("foo", "-c", "x", "--end=2001-01-01T00:00:00Z"),
-              ("foo", "-c", "x", "--start=2000-01-01T00:00:00Z", "--end=2001-01-01T00:00:00Z")):
+for wrong in (
+    ("foo",),
+    ("-c", "x"),
+    ("foo", "-c", "x", "-d", "0s"),
+    ("foo", "-c", "x", "-d", "abc"),
+    ('a=~"("', "-c", "x"),
+    ("foo", "-c", "x", "--start=2030-01-02T00:00:00Z", "--end=2030-01-01T00:00:00Z"),
+    ("a=~.*", "-c", "x", "-a", "me"),
+    ("foo", "-c", "x", "--end=2001-01-01T00:00:00Z"),
+    ("foo", "-c", "x", "--start=2000-01-01T00:00:00Z", "--end=2001-01-01T00:00:00Z"),
+):
     do("silence", "add", *wrong)
 do("-o", "extended", "silence", "query")
 do("silence", "update", "-d", "3h", "-c", "c2", "@new@")
@@ -100,8 +178,16 @@ do("silence", "import", stdin="[]")
 do("-o", "extended", "silence", "query", "imp=a")
 do("config", "routes")
 do("config", "routes", "show")
-for labels in (("team=a",), ("team=b1", "severity=critical"), ("--tree", "team=b1", "severity=critical"), ("env=prod", "zone=eu"),
-               ("--verify.receivers=default", "x=y"), ("--verify.receivers=team-a", "x=y"), ("team",), ()):
+for labels in (
+    ("team=a",),
+    ("team=b1", "severity=critical"),
+    ("--tree", "team=b1", "severity=critical"),
+    ("env=prod", "zone=eu"),
+    ("--verify.receivers=default", "x=y"),
+    ("--verify.receivers=team-a", "x=y"),
+    ("team",),
+    (),
+):
     do("config", "routes", "test", *labels)
 do("check-config", stdin=CONFIG)
 do("template", "render", "--template.text={{ .Status }}", "--template.glob=/nowhere/*.tmpl")
@@ -113,33 +199,86 @@ def rfc(offset):
 
 def set_up(port):
     def one(labels, ago, annotations=None, generator=None):
-        a = {"labels": labels, "annotations": annotations or {}, "startsAt": rfc(-ago), "endsAt": rfc(36000)}
+        a = {
+            "labels": labels,
+            "annotations": annotations or {},
+            "startsAt": rfc(-ago),
+            "endsAt": rfc(36000),
+        }
         if generator:
             a["generatorURL"] = generator
         return a
-    post_alerts(port,
-                one({"alertname": "Disk", "cluster": "c1", "severity": "critical", "team": "a"}, 7200, {"summary": "disk full"},
-                    "http://prom/x"),
-                one({"alertname": "Disk", "cluster": "c1", "severity": "warning", "team": "b"}, 5400,
-                    {"summary": "disk filling", "runbook": "http://r"}),
-                one({"alertname": "Load", "cluster": "c2", "severity": "warning", "team": "b2"}, 3600),
-                one({"alertname": "Quiet", "cluster": "c2", "severity": "critical", "env": "prod", "zone": "eu"}, 1800,
-                    {"description": "line one\nline two"}),
-                one({"alertname": "žluť", "cluster": "c3"}, 900),
-                one({"alertname": "Several\nlines", "cluster": "c4"}, 800, {"summary": "a\ttab", "description": "one\n\ntwo\n"}),
-                one({"alertname": "After it", "cluster": "c4"}, 700, {"summary": "\n"}))
+
+    post_alerts(
+        port,
+        one(
+            {"alertname": "Disk", "cluster": "c1", "severity": "critical", "team": "a"},
+            7200,
+            {"summary": "disk full"},
+            "http://prom/x",
+        ),
+        one(
+            {"alertname": "Disk", "cluster": "c1", "severity": "warning", "team": "b"},
+            5400,
+            {"summary": "disk filling", "runbook": "http://r"},
+        ),
+        one({"alertname": "Load", "cluster": "c2", "severity": "warning", "team": "b2"}, 3600),
+        one(
+            {
+                "alertname": "Quiet",
+                "cluster": "c2",
+                "severity": "critical",
+                "env": "prod",
+                "zone": "eu",
+            },
+            1800,
+            {"description": "line one\nline two"},
+        ),
+        one({"alertname": "žluť", "cluster": "c3"}, 900),
+        one(
+            {"alertname": "Several\nlines", "cluster": "c4"},
+            800,
+            {"summary": "a\ttab", "description": "one\n\ntwo\n"},
+        ),
+        one({"alertname": "After it", "cluster": "c4"}, 700, {"summary": "\n"}),
+    )
 
     def put(matchers, starts, ends, by, comment):
-        return post_silence(port, {"matchers": matchers, "startsAt": rfc(starts), "endsAt": rfc(ends), "createdBy": by,
-                                   "comment": comment})
+        return post_silence(
+            port,
+            {
+                "matchers": matchers,
+                "startsAt": rfc(starts),
+                "endsAt": rfc(ends),
+                "createdBy": by,
+                "comment": comment,
+            },
+        )
 
     def m(name, value, regex=False, equal=True):
         return {"name": name, "value": value, "isRegex": regex, "isEqual": equal}
-    ids = {"S1": put([m("alertname", "Quiet")], -60, 10800, "ann", "known problem"),
-           "S2": put([m("team", "b.*", True), m("severity", "info", False, False)], 86400, 172800, "bob", 'later "quoted"'),
-           "S3": put([m("alertname", "Disk"), m("cluster", "c[89]", True, False)], 7200, 14400, "ann", "x")}
-    wait_for("the alert is silenced", lambda: [a for a in get_json(port, "/api/v2/alerts")
-                                               if a["labels"]["alertname"] == "Quiet" and a["status"]["silencedBy"]])
+
+    ids = {
+        "S1": put([m("alertname", "Quiet")], -60, 10800, "ann", "known problem"),
+        "S2": put(
+            [m("team", "b.*", True), m("severity", "info", False, False)],
+            86400,
+            172800,
+            "bob",
+            'later "quoted"',
+        ),
+        "S3": put(
+            [m("alertname", "Disk"), m("cluster", "c[89]", True, False)], 7200, 14400, "ann", "x"
+        ),
+    }
+    wait_for(
+        "the alert is silenced",
+        lambda: [
+            a
+            for a in get_json(port, "/api/v2/alerts")
+            if a["labels"]["alertname"] == "Quiet" and a["status"]["silencedBy"]
+        ],
+    )
     return ids
 
 
@@ -151,34 +290,52 @@ class Eraser:
 
     def number(self, found):
         name = found[0]
-        return name if name == UNKNOWN else "<id%02d-%s>" % (self.ids.setdefault(name, len(self.ids) + 1), "-" * 29)
+        return (
+            name
+            if name == UNKNOWN
+            else "<id%02d-%s>" % (self.ids.setdefault(name, len(self.ids) + 1), "-" * 29)
+        )
 
     @staticmethod
     def minutes(found):
-        offset = datetime.strptime(found[1] + " " + found[2], "%Y-%m-%d %H:%M:%S").replace(tzinfo=timezone.utc).timestamp() - BASE
+        offset = (
+            datetime.strptime(found[1] + " " + found[2], "%Y-%m-%d %H:%M:%S")
+            .replace(tzinfo=timezone.utc)
+            .timestamp()
+            - BASE
+        )
         return found[0] if abs(offset) > 20 * 86400 else "<%+07d min>" % round(offset / 60)
 
     def __call__(self, text):
         # It compares its own version with the server's, which are 0.25 and 0.34.
         text = re.sub(r"^Warning: \w+ version .* are different\.\n", "", text, flags=re.M)
         text = text.replace(f"127.0.0.1:{self.port}", "SERVER")
-        text = re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", self.number, text)
-        return re.sub(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)", self.minutes, text)
+        text = re.sub(
+            r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", self.number, text
+        )
+        return re.sub(
+            r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)", self.minutes, text
+        )
 
 
 # What 0.34 words or does differently from 0.25: (exit code, the text of the error).
 NEWER = {
-    ("silence", "add", "a=~.*", "-c", "x", "-a", "me"):
-        (1, "[400] postSilencesBadRequest  invalid silence: matcher set 0: at least one matcher must not match the empty string"),
+    ("silence", "add", "a=~.*", "-c", "x", "-a", "me"): (
+        1,
+        "[400] postSilencesBadRequest  invalid silence: matcher set 0: at least one matcher must not match the empty string",
+    ),
     ("silence", "expire", UNKNOWN): (1, "(status 404)"),
 }
-READS_THE_DUMP = ("config", "routes")  # 0.25 refuses the keys that 0.34 dumps (receivers' labels): tocsinctl reads them instead
+READS_THE_DUMP = (
+    "config",
+    "routes",
+)  # 0.25 refuses the keys that 0.34 dumps (receivers' labels): tocsinctl reads them instead
 
 
 def what_was_written(dump):
     """The part of a dumped configuration below its global section: a newer server dumps more defaults there. So are the labels of
     receivers left out."""
-    whole = dump[dump.index("\nroute:"):].rstrip() + "\n"
+    whole = dump[dump.index("\nroute:") :].rstrip() + "\n"
     return re.sub(r"(?m)^  labels:\n    name: .*\n", "", whole)
 
 
@@ -190,7 +347,9 @@ def comparable(args, out):
     if "json" in args:
         status = json.loads(out)
         out = status["config"]["original"]
-        return [json.dumps(status["cluster"]), str(sorted(status))] + what_was_written(out).splitlines(True)
+        return [json.dumps(status["cluster"]), str(sorted(status))] + what_was_written(
+            out
+        ).splitlines(True)
     return what_was_written(out.partition("\nbuildUser")[0]).splitlines(True)
 
 
@@ -200,12 +359,22 @@ def session(binary, name):
     for args, stdin, keep in COMMANDS:
         real = [re.sub(r"@(\w+)@", lambda m: ids[m[1]], a) for a in args]
         amtool = TOCSINCTL if binary is None and args[:2] == READS_THE_DUMP else "amtool"
-        code, out, err = run([amtool, f"--alertmanager.url=http://127.0.0.1:{server.port}", *real], stdin=stdin, env={"HOME": home, "TZ": "UTC"})
+        code, out, err = run(
+            [amtool, f"--alertmanager.url=http://127.0.0.1:{server.port}", *real],
+            stdin=stdin,
+            env={"HOME": home, "TZ": "UTC"},
+        )
         if keep:
             found = re.search(r"[0-9a-f]{8}-[0-9a-f-]{27}", out)
             assert found, (args, code, out, err)
             ids[keep] = found[0]
-        results.append((code, erase(out).replace("\u00a0", " "), erase(err).replace("tocsinctl: error: ", "amtool: error: ")))
+        results.append(
+            (
+                code,
+                erase(out).replace("\u00a0", " "),
+                erase(err).replace("tocsinctl: error: ", "amtool: error: "),
+            )
+        )
     assert server.alive()
     return results
 
@@ -214,17 +383,42 @@ def test_tables_of_many_lines_are_amtools():
     """What breaks lines and columns in a table breaks them in the same places."""
     server = Server(CONFIG)
     set_up(server.port)
-    post_silence(server.port, {"matchers": [{"name": "a", "value": "b\nc", "isRegex": False, "isEqual": True}], "startsAt": rfc(100),
-                               "endsAt": rfc(5000), "createdBy": "ann\tbob", "comment": "two\nlines\n"})
-    for line in (("alert",), ("-o", "extended", "alert"), ("silence",), ("-o", "extended", "silence")):
-        told = [run([program, "--no-version-check", f"--alertmanager.url=http://127.0.0.1:{server.port}", *line], env={"HOME": server.folder})
-                for program in ("amtool", TOCSINCTL)]
+    post_silence(
+        server.port,
+        {
+            "matchers": [{"name": "a", "value": "b\nc", "isRegex": False, "isEqual": True}],
+            "startsAt": rfc(100),
+            "endsAt": rfc(5000),
+            "createdBy": "ann\tbob",
+            "comment": "two\nlines\n",
+        },
+    )
+    for line in (
+        ("alert",),
+        ("-o", "extended", "alert"),
+        ("silence",),
+        ("-o", "extended", "silence"),
+    ):
+        told = [
+            run(
+                [
+                    program,
+                    "--no-version-check",
+                    f"--alertmanager.url=http://127.0.0.1:{server.port}",
+                    *line,
+                ],
+                env={"HOME": server.folder},
+            )
+            for program in ("amtool", TOCSINCTL)
+        ]
         assert told[0][0] == 0 and told[0] == told[1], f"{line}\n{told[0][1]}\n{told[1][1]}"
 
 
 def test_every_command_prints_the_same_against_both():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        peers, ours = pool.map(session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin"))
+        peers, ours = pool.map(
+            session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin")
+        )
     different = []
     for (args, _, _), (code, out, err), (code2, out2, err2) in zip(COMMANDS, peers, ours):
         if re.match(r"0x[0-9a-f]+\n", out) and re.match(r"0x[0-9a-f]+\n", out2):
@@ -236,7 +430,9 @@ def test_every_command_prints_the_same_against_both():
         if (code, a) != (code2, b):
             lines = [f"exit {code} / {code2}"] if code != code2 else []
             lines += difflib.unified_diff(a, b, "alertmanager", "tocsin", n=0)
-            different.append("amtool " + " ".join(args) + "\n  " + "\n  ".join(l.rstrip("\n") for l in lines))
+            different.append(
+                "amtool " + " ".join(args) + "\n  " + "\n  ".join(l.rstrip("\n") for l in lines)
+            )
     assert not different, f"{len(different)} of {len(COMMANDS)}:\n" + "\n".join(different)
 
 
@@ -246,10 +442,16 @@ RECORDED = os.path.join(CASES, "alertmanager", "amtool.jsonl")
 A_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 A_TIME = re.compile(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)")
 # The files that the session names, as far as their content can be seen in what was recorded.
-SESSION_FILES = {"bad.yml": "nope", "tc.yml": "route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: ['t.tmpl']\n",
-                 "t.tmpl": '{{ define "x" }}a{{ end }}'}
+SESSION_FILES = {
+    "bad.yml": "nope",
+    "tc.yml": "route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: ['t.tmpl']\n",
+    "t.tmpl": '{{ define "x" }}a{{ end }}',
+}
 # Lines that only newer versions write: the parser's fallback, and a version that is not the server's.
-NEWER_LINES = re.compile(r'^(Warning: \w+ version .* are different\.|level=WARN msg="Only the classic matcher syntax .*)\n', re.M)
+NEWER_LINES = re.compile(
+    r'^(Warning: \w+ version .* are different\.|level=WARN msg="Only the classic matcher syntax .*)\n',
+    re.M,
+)
 NEWER_FIELDS = ("mutedBy", "uptime", "versionInfo")
 
 
@@ -259,14 +461,20 @@ def recorded():
 
 
 def seconds(found):
-    return datetime.strptime(found[1] + " " + found[2], "%Y-%m-%d %H:%M:%S").replace(tzinfo=timezone.utc).timestamp()
+    return (
+        datetime.strptime(found[1] + " " + found[2], "%Y-%m-%d %H:%M:%S")
+        .replace(tzinfo=timezone.utc)
+        .timestamp()
+    )
 
 
 def by_minutes(text, base):
     """Times near the session as minutes from its start, in a width that tables keep."""
+
     def one(found):
         offset = seconds(found) - base
         return found[0] if abs(offset) > 20 * 86400 else "<%+07d minutes>  " % round(offset / 60)
+
     return A_TIME.sub(one, text)
 
 
@@ -279,7 +487,11 @@ def without_newer(value):
 def what_was_wrong(err):
     """The text of an error, without the words of a JSON parser, and as 0.34 names a flag that is missed and ends a line."""
     err = err.replace(" \n", "\n")
-    return re.sub(r"(?<=is it JSON\?: ).*", "", re.sub(r"required flag (--\S+)", r"required flag(s) '\1'", err))
+    return re.sub(
+        r"(?<=is it JSON\?: ).*",
+        "",
+        re.sub(r"required flag (--\S+)", r"required flag(s) '\1'", err),
+    )
 
 
 class Recording:
@@ -287,7 +499,11 @@ class Recording:
 
     def __init__(self, rows):
         self.rows, self.known = rows, {"AM": None, "DOWN": str(free_port())}
-        self.theirs = min(seconds(m) for row in rows for m in A_TIME.finditer("".join(re.findall(r'"updatedAt":"[^"]*"', row["stdout"]))))
+        self.theirs = min(
+            seconds(m)
+            for row in rows
+            for m in A_TIME.finditer("".join(re.findall(r'"updatedAt":"[^"]*"', row["stdout"])))
+        )
         self.folder = scratch()
         self.program = os.path.join(self.folder, "amtool")
         os.symlink(os.path.abspath(TOCSINCTL), self.program)
@@ -299,7 +515,9 @@ class Recording:
         self.ours = time.time()
 
     def filled(self, text):
-        text = text.replace("http://AM", f"http://127.0.0.1:{self.server.port}").replace(":DOWN", ":" + self.known["DOWN"])
+        text = text.replace("http://AM", f"http://127.0.0.1:{self.server.port}").replace(
+            ":DOWN", ":" + self.known["DOWN"]
+        )
         for name, value in self.known.items():
             text = text.replace("{{%s}}" % name, value or "")
         return text
@@ -314,26 +532,48 @@ class Recording:
     def same_output(self, row, expected, out):
         if "--version" in row["args"]:
             return re.match(r"amtool, version \d+\.\d+\.\d+ \(branch: ", out)
-        if row["args"][-1] in ("config", "show") and "config" in row["args"]:  # what is dumped is the version's own
+        if (
+            row["args"][-1] in ("config", "show") and "config" in row["args"]
+        ):  # what is dumped is the version's own
             original = get_json(self.server.port, "/api/v2/status")["config"]["original"]
-            return json.loads(out)["config"]["original"] == original if "json" in row["args"] else out == original + "\n"
+            return (
+                json.loads(out)["config"]["original"] == original
+                if "json" in row["args"]
+                else out == original + "\n"
+            )
         expected, out = by_minutes(expected, self.theirs), by_minutes(out, self.ours)
         if "json" in row["args"]:
             return without_newer(json.loads(expected)) == without_newer(json.loads(out))
         if A_UUID.fullmatch(expected.strip()) and A_UUID.fullmatch(out.strip()):
             return True  # an id that nothing refers to later
-        return re.sub(r"into config\.\w+", "into TYPE", expected) == re.sub(r"into config\.\w+", "into TYPE", out)
+        return re.sub(r"into config\.\w+", "into TYPE", expected) == re.sub(
+            r"into config\.\w+", "into TYPE", out
+        )
 
     def repeat(self, row):
         """What is wrong with this row; nothing if it is as recorded."""
-        argv, stdin = [self.filled(a) for a in row["args"]], row["stdin"] and self.filled(row["stdin"])
-        code, out, err = run([self.program, *argv], stdin=stdin, env={"HOME": self.folder, "TZ": "UTC"}, cwd=self.folder)
+        argv, stdin = (
+            [self.filled(a) for a in row["args"]],
+            row["stdin"] and self.filled(row["stdin"]),
+        )
+        code, out, err = run(
+            [self.program, *argv],
+            stdin=stdin,
+            env={"HOME": self.folder, "TZ": "UTC"},
+            cwd=self.folder,
+        )
         err = NEWER_LINES.sub("", err)
         self.learn(row["stdout"], out)
         expected = self.filled(row["stdout"])
-        if "0.26" in (row["note"] or "") and row["exit"] != code:  # a flag that is newer than the recording
+        if (
+            "0.26" in (row["note"] or "") and row["exit"] != code
+        ):  # a flag that is newer than the recording
             return None if code == 0 and self.known["sid1"] in out else f"{code} {out!r} {err!r}"
-        if code != row["exit"] or bool(err) != bool(row["stderr"]) or not self.same_output(row, expected, out):
+        if (
+            code != row["exit"]
+            or bool(err) != bool(row["stderr"])
+            or not self.same_output(row, expected, out)
+        ):
             return f"{row['id']}: {row['args']}\n  recorded {row['exit']} {expected!r} {row['stderr']!r}\n  tocsinctl {code} {out!r} {err!r}"
         if what_was_wrong(err) != what_was_wrong(self.filled(row["stderr"])) and not row["note"]:
             return f"{row['id']}: the error was {row['stderr']!r}, is {err!r}"
@@ -343,5 +583,7 @@ class Recording:
 def test_the_recorded_session_is_repeated():
     session = Recording(recorded())
     wrong = [problem for problem in map(session.repeat, session.rows) if problem]
-    print(f"     {len(session.rows) - len(wrong)} of {len(session.rows)} recorded commands are repeated")
+    print(
+        f"     {len(session.rows) - len(wrong)} of {len(session.rows)} recorded commands are repeated"
+    )
     assert not wrong, "\n".join(wrong)

@@ -1,6 +1,7 @@
 """A bad week in minutes: three replicas under load, while a scheduler breaks them and all that they depend on. At least one replica is
 whole at any time. Afterwards a model that has only seen what was sent and what was told says what is missing. `./dev chaos SECONDS SEED`
 runs it for longer; the seed repeats the plan, not the interleaving. With TOCSIN_KEEP=1 the logs and the story of a run are kept."""
+
 import collections
 import contextlib
 import itertools
@@ -19,10 +20,33 @@ pytestmark = pytest.mark.release
 SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
 TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both others' turns. An alert that ends sooner may go untold
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
-TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
-OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns", "proxy")
-PARTITIONS = ("cut", "delay", "loss", "dns")  # replicas do not hear each other in time; or one's attempt hangs, and is taken over
-HALTS, HALTED = ("kill", "damage", "pause"), "halted in a delivery"  # the receiver has the page, and its sender cannot tell the others
+TARGETS, TARGET_DOWN = (
+    4,
+    TOLD_WITHIN + 10,
+)  # they fail in turn; two scrapes and two evaluations come before the alert
+OF_REPLICAS = (
+    "kill",
+    "damage",
+    "stop",
+    "pause",
+    "cut",
+    "loss",
+    "delay",
+    "disk",
+    "clock",
+    "dns",
+    "proxy",
+)
+PARTITIONS = (
+    "cut",
+    "delay",
+    "loss",
+    "dns",
+)  # replicas do not hear each other in time; or one's attempt hangs, and is taken over
+HALTS, HALTED = (
+    ("kill", "damage", "pause"),
+    "halted in a delivery",
+)  # the receiver has the page, and its sender cannot tell the others
 OF_OTHERS = ("receiver", "target", "bucket")
 
 PROMETHEUS = """
@@ -33,7 +57,9 @@ scrape_configs: {jobs}
 """
 
 Alert = collections.namedtuple("Alert", "name begin end tag")
-Page = collections.namedtuple("Page", "at name status node seen_by")  # seen_by: whose rule it is of, if any
+Page = collections.namedtuple(
+    "Page", "at name status node seen_by"
+)  # seen_by: whose rule it is of, if any
 Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
 
 
@@ -69,16 +95,28 @@ class Replica(NetNode):
 
     def __init__(self, world, index, disk, resolv, flags):
         self.disk, self.store, self.clock = disk, disk.path + "/store", Clock()
-        flags = [f"--storage.tsdb.path={self.store}", f"--web.external-url=http://n{index}", *flags] + [f"--cluster.peer-name=n{index}"] * (index < 2)
-        super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags)
+        flags = [
+            f"--storage.tsdb.path={self.store}",
+            f"--web.external-url=http://n{index}",
+            *flags,
+        ] + [f"--cluster.peer-name=n{index}"] * (index < 2)
+        super().__init__(
+            world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags
+        )
 
     def begin(self, wait=True, **_):
         super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), **self.clock.env})
 
     def queue(self, verb, *how):
         """Of what it sends; whether the kernel has such a one."""
-        return subprocess.run(["tc", "qdisc", verb, "dev", "eth0", "root", *how], capture_output=True,
-                              preexec_fn=into(self.cluster.net.spaces[self.index])).returncode == 0
+        return (
+            subprocess.run(
+                ["tc", "qdisc", verb, "dev", "eth0", "root", *how],
+                capture_output=True,
+                preexec_fn=into(self.cluster.net.spaces[self.index]),
+            ).returncode
+            == 0
+        )
 
     def blocks(self):
         return {name for name in os.listdir(self.store) if len(name) == 26}
@@ -94,15 +132,27 @@ class Targets:
             def do_GET(self):
                 self.close_connection = self.path[1:] in down
                 if not self.close_connection:
-                    self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: 4\r\n\r\nm 1\n")
+                    self.wfile.write(
+                        b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: 4\r\n\r\nm 1\n"
+                    )
 
         server = http.server.ThreadingHTTPServer((host, 0), Handler)
         server.handle_error = lambda *_: None  # clients are killed
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.names = [f"Down{i}" for i in range(TARGETS)]
         rules = [{"alert": n, "expr": f'up{{job="{n}"}} == 0', "for": "2s"} for n in self.names]
-        jobs = [{"job_name": n, "metrics_path": "/" + n, "static_configs": [{"targets": [f"{host}:{server.server_port}"]}]} for n in self.names]
-        self.config = PROMETHEUS.format(rules=write_file("rules.yml", json.dumps({"groups": [{"name": "g", "rules": rules}]})), jobs=json.dumps(jobs))
+        jobs = [
+            {
+                "job_name": n,
+                "metrics_path": "/" + n,
+                "static_configs": [{"targets": [f"{host}:{server.server_port}"]}],
+            }
+            for n in self.names
+        ]
+        self.config = PROMETHEUS.format(
+            rules=write_file("rules.yml", json.dumps({"groups": [{"name": "g", "rules": rules}]})),
+            jobs=json.dumps(jobs),
+        )
 
 
 class World(NetCluster):
@@ -112,11 +162,21 @@ class World(NetCluster):
         super().__init__(3, start=False, receiver=Receiver, interval=f"{GROUP_INTERVAL}s")
         disks, here = [afterwards.enter_context(Tmpfs("48m")) for _ in self.nodes], f"{NET}.1"
         afterwards.callback(self.end)
-        Resolver(here, {"pager.test": [here], **{f"n{n.index}.test": [n.host] for n in self.nodes}}.get)
+        Resolver(
+            here, {"pager.test": [here], **{f"n{n.index}.test": [n.host] for n in self.nodes}}.get
+        )
         self.bucket, self.targets = S3(here), Targets(here)
         self.config = self.config.replace(here, "pager.test") + self.targets.config
-        flags = ["--web.enable-remote-write-receiver", "--rules.alert.resend-delay=3s", "--sandbox", f"--objstore.config={self.bucket.config}",
-                 *[f"--storage.tsdb.{m}-block-duration={min(seconds // 3, 120)}s" for m in ("min", "max")]]
+        flags = [
+            "--web.enable-remote-write-receiver",
+            "--rules.alert.resend-delay=3s",
+            "--sandbox",
+            f"--objstore.config={self.bucket.config}",
+            *[
+                f"--storage.tsdb.{m}-block-duration={min(seconds // 3, 120)}s"
+                for m in ("min", "max")
+            ],
+        ]
         resolv = write_file("resolv.conf", f"nameserver {here}\n")
         self.nodes = [Replica(self, i, disk, resolv, flags) for i, disk in enumerate(disks)]
         self.start()
@@ -127,10 +187,16 @@ class Load:
 
     def __init__(self, cluster, rng):
         self.cluster, self.rng, self.alerts, self.silences, self.refused = cluster, rng, [], {}, 0
-        self.samples = [[] for _ in cluster.nodes]  # the times of those that each replica has acknowledged, until they are looked for
+        self.samples = [
+            [] for _ in cluster.nodes
+        ]  # the times of those that each replica has acknowledged, until they are looked for
         self.samples_checked, self.samples_lost = 0, []
         self.ending = False
-        self.threads = [threading.Thread(target=work, args=(node,), daemon=True) for node in cluster.nodes for work in (self.send, self.write)]
+        self.threads = [
+            threading.Thread(target=work, args=(node,), daemon=True)
+            for node in cluster.nodes
+            for work in (self.send, self.write)
+        ]
         for thread in self.threads:
             thread.start()
 
@@ -138,7 +204,9 @@ class Load:
         now = time.time()
         for a in list(self.alerts):
             if now < a.end + 60:
-                yield alert(a.name, {"tag": a.tag}, starts=a.begin, ends=min(a.end, now + ALERT_TTL))
+                yield alert(
+                    a.name, {"tag": a.tag}, starts=a.begin, ends=min(a.end, now + ALERT_TTL)
+                )
 
     def send(self, node):
         while not self.ending:
@@ -154,7 +222,18 @@ class Load:
             at = int(time.time() * 1000)
             body = write_request([({"__name__": "written"}, [(at, 1.0)])])
             try:
-                if call(WEB, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"}, timeout=3, host=node.host)[0] == 204:
+                if (
+                    call(
+                        WEB,
+                        "POST",
+                        "/api/v1/write",
+                        body,
+                        {"Content-Encoding": "snappy"},
+                        timeout=3,
+                        host=node.host,
+                    )[0]
+                    == 204
+                ):
                     self.samples[node.index].append(at)
             except (OSError, http.client.HTTPException):
                 pass
@@ -168,7 +247,10 @@ class Load:
         """By whoever answers; only what was acknowledged counts."""
         tag = f"quiet{len(self.silences) + self.refused}"
         try:
-            self.silences[tag] = (time.time(), self.rng.choice(self.cluster.nodes).make_silence(tag))
+            self.silences[tag] = (
+                time.time(),
+                self.rng.choice(self.cluster.nodes).make_silence(tag),
+            )
         except (OSError, http.client.HTTPException, AssertionError):
             self.refused += 1
 
@@ -189,9 +271,11 @@ class Load:
         if not due:
             return
         query = f"/api/v1/query?query=written[{due[-1] - due[0] + 1}ms]&time={due[-1] / 1000}"
-        found = wait_for(f"{node.name} answers a query", lambda: node.ask("GET", query), 60, 0.1)["data"]["result"]
+        found = wait_for(f"{node.name} answers a query", lambda: node.ask("GET", query), 60, 0.1)[
+            "data"
+        ]["result"]
         there = {round(at * 1000) for series in found for at, _ in series["values"]}
-        del self.samples[node.index][:len(due)]
+        del self.samples[node.index][: len(due)]
         self.samples_checked += len(due)
         self.samples_lost += [(node.name, t / 1000) for t in due if t not in there]
 
@@ -205,11 +289,15 @@ class Trouble:
 
     def follow(self, faults):
         start, running = time.time(), {}
-        for at, f in sorted(((at, f) for f in faults for at in (f.begin, f.end)), key=lambda step: step[0]):
+        for at, f in sorted(
+            ((at, f) for f in faults for at in (f.begin, f.end)), key=lambda step: step[0]
+        ):
             time.sleep(max(0.0, start + at - time.time()))
             if at == f.begin:
                 node = None if f.node is None else self.world.nodes[f.node]
-                assert not node or node.alive(), f"{node.name} ended by itself; damaged: {self.damaged[-3:]}\n{node.output()[-1500:]}"
+                assert not node or node.alive(), (
+                    f"{node.name} ended by itself; damaged: {self.damaged[-3:]}\n{node.output()[-1500:]}"
+                )
                 running[f] = time.time(), getattr(self, f.kind)(node, f)
                 if next(running[f][1], "cannot") == "cannot":
                     del running[f]
@@ -232,7 +320,9 @@ class Trouble:
         """A kill, and one bit of one file. That may cost samples, which this replica alone has: they are looked for before."""
         self.load.look_for_samples(node)
         node.kill()
-        files = collections.defaultdict(list)  # all blocks together have the chance of one other folder
+        files = collections.defaultdict(
+            list
+        )  # all blocks together have the chance of one other folder
         for at, _, names in (found for top in (node.storage, node.store) for found in os.walk(top)):
             for path in (os.path.join(at, name) for name in names):
                 if os.path.getsize(path):
@@ -240,13 +330,17 @@ class Trouble:
         path = self.rng.choice(sorted(files[self.rng.choice(sorted(files))]))
         with open(path, "r+b") as f:
             at = self.rng.randrange(os.path.getsize(path))
-            os.pwrite(f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1 << self.rng.randrange(8)]), at)
+            os.pwrite(
+                f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1 << self.rng.randrange(8)]), at
+            )
         self.damaged.append((time.time(), path, at))
         yield
         self.load.samples[node.index].clear()
         node.restart()
         wait_for(f"{node.name} starts or ends", lambda: not node.alive() or node.status(), 60, 0.1)
-        if named := re.search(r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()):
+        if named := re.search(
+            r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()
+        ):
             self.starts_refused += 1  # as by Prometheus: what follows is an operator's work
             for folder in [named[1]] if named[1] else ["wal", "chunks_head"]:
                 shutil.rmtree(f"{node.store}/{folder}")
@@ -263,7 +357,9 @@ class Trouble:
         self.world.net.rules(node.index)
 
     def cut(self, node, _):
-        return self.dropping(node, "ip saddr { %s }" % ", ".join(n.host for n in self.world.nodes if n is not node))
+        return self.dropping(
+            node, "ip saddr { %s }" % ", ".join(n.host for n in self.world.nodes if n is not node)
+        )
 
     def loss(self, node, _):
         return self.dropping(node, f"udp dport {PORT} numgen random mod 100 < 40")
@@ -311,7 +407,11 @@ class Trouble:
 
     def around(self, begin, end, nodes=None):
         """What went wrong then, with these replicas or at all, that bears on notifications; the network needs a while to be whole again."""
-        kinds = {f.kind for f in self.faults if f.begin < end and begin < f.end + SOON and (not nodes or f.node in nodes)}
+        kinds = {
+            f.kind
+            for f in self.faults
+            if f.begin < end and begin < f.end + SOON and (not nodes or f.node in nodes)
+        }
         return sorted(kinds - {"target", "bucket"}) or ["nothing"]
 
 
@@ -321,7 +421,9 @@ class Receiver(Sink):
     def __init__(self, host):
         self.told, self.is_broken, self.out_of_reach = [], False, set()
         super().__init__(answer=self.take, host=host)
-        self.server.RequestHandlerClass.protocol_version = "HTTP/1.0"  # a connection that is kept needs no DNS
+        self.server.RequestHandlerClass.protocol_version = (
+            "HTTP/1.0"  # a connection that is kept needs no DNS
+        )
         self.server.handle_error = lambda *_: None
 
     def take(self, _, __, body):
@@ -333,20 +435,36 @@ class Receiver(Sink):
             time.sleep(2)
             return 504
         rule = re.match(r"http://n(\d)/", message["alerts"][0]["generatorURL"])
-        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], sender, rule and int(rule[1])))
+        self.told.append(
+            Page(
+                time.time(),
+                message["groupLabels"]["alertname"],
+                message["status"],
+                sender,
+                rule and int(rule[1]),
+            )
+        )
         return 200
 
 
 def why_twice(trouble, pages, first, second):
     """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; or one of those pages
     is of an outage of its own: behind its thin line, that replica could not scrape. Else all that was wrong."""
-    if any(f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end for f in trouble.faults):
+    if any(
+        f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end
+        for f in trouble.faults
+    ):
         return [HALTED]
     between = [p for p in pages if first.at <= p.at <= second.at]
     kinds = trouble.around(first.at, second.at, {p.node for p in between})
-    if first.seen_by is not None and "delay" in trouble.around(first.at, second.at, {p.seen_by for p in between}):
+    if first.seen_by is not None and "delay" in trouble.around(
+        first.at, second.at, {p.seen_by for p in between}
+    ):
         kinds.append("delay")
-    return next(([k] for k in PARTITIONS if k in kinds), ["no partition", *trouble.around(first.at - SOON, second.at)])
+    return next(
+        ([k] for k in PARTITIONS if k in kinds),
+        ["no partition", *trouble.around(first.at - SOON, second.at)],
+    )
 
 
 def stands(pages, at):
@@ -360,7 +478,10 @@ def what_is_missed(a, pages, again):
     firing = [p.at for p in pages if p.status == "firing" and a.begin <= p.at < again]
     if not firing and not stands(pages, a.begin):
         return "firing"
-    if stands(pages, again) and (again == math.inf or not any(p.status == "resolved" and a.end <= p.at < again for p in pages)):
+    if stands(pages, again) and (
+        again == math.inf
+        or not any(p.status == "resolved" and a.end <= p.at < again for p in pages)
+    ):
         return "resolved"
     taken_back = [p.at for p in pages if p.status == "resolved" and a.begin <= p.at < last_due]
     return "firing again" if taken_back and max(firing, default=0) < taken_back[-1] else None
@@ -371,23 +492,46 @@ def judge(load, trouble, told):
     by_alert = collections.defaultdict(list)
     for page in told:
         by_alert[page.name].append(page)
-    out = {"alerts": 0, "of these by rules": len(trouble.outages), "notifications": len(told),
-           "missed": [], "doubled": [], "resolved too early": [], "told though silenced": [], "latest first page, s": 0.0}
+    out = {
+        "alerts": 0,
+        "of these by rules": len(trouble.outages),
+        "notifications": len(told),
+        "missed": [],
+        "doubled": [],
+        "resolved too early": [],
+        "told though silenced": [],
+        "latest first page, s": 0.0,
+    }
     for a in load.alerts + trouble.outages:
-        again = min((o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin), default=math.inf)
-        firing, resolved = ([p for p in by_alert[a.name] if p.status == status and a.begin <= p.at < again] for status in ("firing", "resolved"))
+        again = min(
+            (o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin),
+            default=math.inf,
+        )
+        firing, resolved = (
+            [p for p in by_alert[a.name] if p.status == status and a.begin <= p.at < again]
+            for status in ("firing", "resolved")
+        )
         if a.tag:
             if firing:
-                out["told though silenced"].append((a.name, trouble.around(a.begin - SOON, firing[0].at)))
+                out["told though silenced"].append(
+                    (a.name, trouble.around(a.begin - SOON, firing[0].at))
+                )
             continue
         out["alerts"] += 1
         if missed := what_is_missed(a, by_alert[a.name], again):
-            out["missed"].append((a.name, missed, round(a.end - a.begin), trouble.around(a.begin, a.end + SOON)))
+            out["missed"].append(
+                (a.name, missed, round(a.end - a.begin), trouble.around(a.begin, a.end + SOON))
+            )
             continue
         if not stands(by_alert[a.name], a.begin):
-            out["latest first page, s"] = max(out["latest first page, s"], round(firing[0].at - a.begin, 1))
+            out["latest first page, s"] = max(
+                out["latest first page, s"], round(firing[0].at - a.begin, 1)
+            )
         for pages in (firing, resolved):
-            out["doubled"] += [(a.name, why_twice(trouble, by_alert[a.name], *pair)) for pair in itertools.pairwise(pages)]
+            out["doubled"] += [
+                (a.name, why_twice(trouble, by_alert[a.name], *pair))
+                for pair in itertools.pairwise(pages)
+            ]
         if resolved and resolved[0].at < a.end:
             out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0].at)))
     return out
@@ -395,7 +539,10 @@ def judge(load, trouble, told):
 
 def not_shipped(world, blocks):
     def missing():
-        return sorted(b for b in blocks if not os.path.exists(f"{world.bucket.bucket()}/{b}/meta.json"))
+        return sorted(
+            b for b in blocks if not os.path.exists(f"{world.bucket.bucket()}/{b}/meta.json")
+        )
+
     with contextlib.suppress(AssertionError):
         wait_for("the uploads", lambda: not missing(), 90, 0.5)
     return missing()
@@ -406,8 +553,15 @@ def play(seconds, seed, kinds):
         world = World(seconds, afterwards)
         load = Load(world, random.Random(f"load {seed}"))
         trouble = Trouble(world, load, random.Random(f"damage {seed}"))
-        story = {"faults": trouble.faults, "damaged": trouble.damaged, "alerts": load.alerts, "outages": trouble.outages,
-                 "silences": load.silences, "samples lost": load.samples_lost, "told": world.sink.told}
+        story = {
+            "faults": trouble.faults,
+            "damaged": trouble.damaged,
+            "alerts": load.alerts,
+            "outages": trouble.outages,
+            "silences": load.silences,
+            "samples lost": load.samples_lost,
+            "told": world.sink.told,
+        }
         afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
         people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
         people.start()
@@ -416,20 +570,44 @@ def play(seconds, seed, kinds):
         for node in world.nodes:
             wait_for(f"{node.name} answers", node.status, 30, 0.1)
         world.wait_whole(deadline=60)
-        blocks = {b for node in world.nodes for b in node.blocks() if not any(b in path for _, path, _ in trouble.damaged)}
+        blocks = {
+            b
+            for node in world.nodes
+            for b in node.blocks()
+            if not any(b in path for _, path, _ in trouble.damaged)
+        }
         last = max(a.end for a in load.alerts + trouble.outages + trouble.faults)
         time.sleep(max(0.0, last - time.time()) + 2 * world.peer_timeout + GROUP_INTERVAL + SOON)
         load.ending = True
         result = judge(load, trouble, world.sink.told)
-        kept = [{s["id"]: s["matchers"] for s in node.ask("GET", "/api/v2/silences") if s["status"]["state"] == "active"} for node in world.nodes]
+        kept = [
+            {
+                s["id"]: s["matchers"]
+                for s in node.ask("GET", "/api/v2/silences")
+                if s["status"]["state"] == "active"
+            }
+            for node in world.nodes
+        ]
         result["silences"] = len(load.silences)
-        result["silences lost"] = [tag for tag, (_, sid) in load.silences.items()
-                                   if not all([(m["name"], m["value"], m["isEqual"]) for m in k.get(sid, [])] == [("tag", tag, True)] for k in kept)]
+        result["silences lost"] = [
+            tag
+            for tag, (_, sid) in load.silences.items()
+            if not all(
+                [(m["name"], m["value"], m["isEqual"]) for m in k.get(sid, [])]
+                == [("tag", tag, True)]
+                for k in kept
+            )
+        ]
         for node in world.nodes:
             load.look_for_samples(node)
         result["samples"] = load.samples_checked
-        result["samples lost"] = [(name, t, trouble.around(t - 1, t + 1)) for name, t in load.samples_lost]
-        result["blocks"], result["blocks not in the bucket"] = len(blocks), not_shipped(world, blocks)
+        result["samples lost"] = [
+            (name, t, trouble.around(t - 1, t + 1)) for name, t in load.samples_lost
+        ]
+        result["blocks"], result["blocks not in the bucket"] = (
+            len(blocks),
+            not_shipped(world, blocks),
+        )
         result["starts refused for a damaged block or checkpoint"] = trouble.starts_refused
         result["faults"] = dict(collections.Counter(f.kind for f in trouble.faults))
         return result
@@ -439,7 +617,9 @@ def show(seconds, seed, result):
     print(f"| {seconds} s, seed {seed} | |\n|---|---|")
     for what, found in result.items():
         if isinstance(found, list):
-            causes = collections.Counter(" + ".join(f[-1]) if isinstance(f, tuple) else f for f in found)
+            causes = collections.Counter(
+                " + ".join(f[-1]) if isinstance(f, tuple) else f for f in found
+            )
             found = f"{len(found)}" + "".join(f"; {n}: {c}" for c, n in causes.most_common(8))
         elif isinstance(found, dict):
             found = ", ".join(f"{n} {kind}" for kind, n in sorted(found.items()))
@@ -448,7 +628,9 @@ def show(seconds, seed, result):
 
 def test_a_bad_minute_loses_nothing():
     seconds = integer_setting("SECONDS", 30)
-    seed = integer_setting("SEED", 23)  # The first 30 seconds of this seed contain every kind of fault.
+    seed = integer_setting(
+        "SEED", 23
+    )  # The first 30 seconds of this seed contain every kind of fault.
     excluded = os.environ.get("TOCSIN_CHAOS_WITHOUT", "").split(",")
     result = play(seconds, seed, [kind for kind in OF_REPLICAS + OF_OTHERS if kind not in excluded])
     show(seconds, seed, result)
@@ -457,4 +639,6 @@ def test_a_bad_minute_loses_nothing():
     unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
     assert not unexplained, f"seed {seed}: doubled without a partition: {unexplained}"
     for what in ("told though silenced", "resolved too early"):
-        assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {seed}: {what} without trouble: {result[what]}"
+        assert not [f for f in result[what] if f[-1] == ["nothing"]], (
+            f"seed {seed}: {what} without trouble: {result[what]}"
+        )

@@ -1,5 +1,6 @@
 """Buckets of the types GCS and AZURE: a server ships blocks into one, a compactor joins them, and no sample is missing. The stand-ins check who asks,
 and each body's MD5."""
+
 import base64
 import filecmp
 import hashlib
@@ -18,8 +19,19 @@ from s3_server import S3
 from shipping_test import make_data, server
 
 KEY = b"the key of the account"
-SIGNED = ("Content-Encoding", "Content-Language", "Content-Length", "Content-MD5", "Content-Type", "Date", "If-Modified-Since", "If-Match", "If-None-Match",
-          "If-Unmodified-Since", "Range")
+SIGNED = (
+    "Content-Encoding",
+    "Content-Language",
+    "Content-Length",
+    "Content-MD5",
+    "Content-Type",
+    "Date",
+    "If-Modified-Since",
+    "If-Match",
+    "If-None-Match",
+    "If-Unmodified-Since",
+    "Range",
+)
 
 
 def b64(data):
@@ -28,6 +40,7 @@ def b64(data):
 
 class Cloud(S3):
     """Gives out tokens, and is busy at the first request."""
+
     page_size = 2
 
     def __init__(self):
@@ -39,9 +52,15 @@ class Cloud(S3):
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         if url.path.endswith("/token"):
             self.logins.append(dict(urllib.parse.parse_qsl(body.decode())))
-            request.answer(200, b'{"access_token": "t", "token_type": "Bearer", "expires_in": 3600}', Content_Type="application/json")
+            request.answer(
+                200,
+                b'{"access_token": "t", "token_type": "Bearer", "expires_in": 3600}',
+                Content_Type="application/json",
+            )
         elif not self.allows(request, url.path, query):
-            request.answer(403, b"<Error><Code>Denied</Code><Message>Who are you?</Message></Error>")
+            request.answer(
+                403, b"<Error><Code>Denied</Code><Message>Who are you?</Message></Error>"
+            )
         elif request.command in ("PUT", "POST") and "Content-Length" not in request.headers:
             request.answer(411)
         elif body and request.headers["Content-MD5"] != b64(hashlib.md5(body).digest()):
@@ -60,13 +79,19 @@ class Cloud(S3):
 
     def join(self, request, element, body):
         request.command = "PUT"
-        super().serve(request, b"".join(self.parts[name] for name in re.findall(f"<{element}>(.*?)<", body.decode())))
+        super().serve(
+            request,
+            b"".join(self.parts[name] for name in re.findall(f"<{element}>(.*?)<", body.decode())),
+        )
 
 
 class Google(Cloud):
     def act(self, request, query, body):
         if "uploads" in query:
-            request.answer(200, b"<InitiateMultipartUploadResult><UploadId>a+b</UploadId></InitiateMultipartUploadResult>")
+            request.answer(
+                200,
+                b"<InitiateMultipartUploadResult><UploadId>a+b</UploadId></InitiateMultipartUploadResult>",
+            )
         elif "partNumber" in query:
             self.parts[query["partNumber"]] = body
             request.answer(200, ETag=query["partNumber"])
@@ -81,16 +106,29 @@ class Azure(Cloud):
 
     def allows(self, request, path, query):
         headers = request.headers
-        lines = [request.command, *("" if headers[h] in (None, "0") else headers[h] for h in SIGNED),
-                 *sorted(f"{h.lower()}:{v}" for h, v in headers.items() if h.lower().startswith("x-ms-")),
-                 "/account" + path, *(f"{k}:{v}" for k, v in sorted(query.items()))]
+        lines = [
+            request.command,
+            *("" if headers[h] in (None, "0") else headers[h] for h in SIGNED),
+            *sorted(
+                f"{h.lower()}:{v}" for h, v in headers.items() if h.lower().startswith("x-ms-")
+            ),
+            "/account" + path,
+            *(f"{k}:{v}" for k, v in sorted(query.items())),
+        ]
         signature = b64(hmac.digest(KEY, "\n".join(lines).encode(), "sha256"))
-        return headers["Authorization"] == "SharedKey account:" + signature or query.get("sig") == "s+cret" or super().allows(request, path, query)
+        return (
+            headers["Authorization"] == "SharedKey account:" + signature
+            or query.get("sig") == "s+cret"
+            or super().allows(request, path, query)
+        )
 
     def act(self, request, query, body):
         self.made |= request.command == "PUT" and "restype" in query
         if not self.made:
-            request.answer(404, b"<Error><Code>ContainerNotFound</Code><Message>No container.</Message></Error>")
+            request.answer(
+                404,
+                b"<Error><Code>ContainerNotFound</Code><Message>No container.</Message></Error>",
+            )
         elif query.get("comp") == "block":
             self.parts[query["blockid"]] = body
             request.answer(201)
@@ -101,13 +139,23 @@ class Azure(Cloud):
 
     def contents(self, key):
         st = os.stat(os.path.join(self.bucket(), key))
-        return (f"<Blob><Name>{key}</Name><Properties><Last-Modified>{formatdate(st.st_mtime, usegmt=True)}</Last-Modified>"
-                f"<Content-Length>{st.st_size}</Content-Length></Properties></Blob>")
+        return (
+            f"<Blob><Name>{key}</Name><Properties><Last-Modified>{formatdate(st.st_mtime, usegmt=True)}</Last-Modified>"
+            f"<Content-Length>{st.st_size}</Content-Length></Properties></Blob>"
+        )
 
     def list(self, request, query):
-        page, found, more = self.page(*(query.get(k, "") for k in ("prefix", "delimiter", "marker")))
-        text = "".join(self.contents(n) if found[n] else f"<BlobPrefix><Name>{n}</Name></BlobPrefix>" for n in page)
-        request.answer(200, f"\ufeff<EnumerationResults><Blobs>{text}</Blobs><NextMarker>{page[-1] if more else ''}</NextMarker></EnumerationResults>".encode())
+        page, found, more = self.page(
+            *(query.get(k, "") for k in ("prefix", "delimiter", "marker"))
+        )
+        text = "".join(
+            self.contents(n) if found[n] else f"<BlobPrefix><Name>{n}</Name></BlobPrefix>"
+            for n in page
+        )
+        request.answer(
+            200,
+            f"\ufeff<EnumerationResults><Blobs>{text}</Blobs><NextMarker>{page[-1] if more else ''}</NextMarker></EnumerationResults>".encode(),
+        )
 
 
 def flag(kind, **config):
@@ -118,12 +166,29 @@ def flag(kind, **config):
 
 
 def azure_flag(address, credential, **more):
-    return flag("AZURE", storage_account="account", container="b", storage_connection_string=f"BlobEndpoint=http://{address}/;{credential}", **more)
+    return flag(
+        "AZURE",
+        storage_account="account",
+        container="b",
+        storage_connection_string=f"BlobEndpoint=http://{address}/;{credential}",
+        **more,
+    )
 
 
 def compact(bucket_flag, **env):
-    code, out, err = run([TOCSIN, "compact", "--http-address=127.0.0.1:0", f"--data-dir={scratch()}", bucket_flag, "--consistency-delay=0s",
-                          "--delete-delay=0s"], timeout=120, env=env)
+    code, out, err = run(
+        [
+            TOCSIN,
+            "compact",
+            "--http-address=127.0.0.1:0",
+            f"--data-dir={scratch()}",
+            bucket_flag,
+            "--consistency-delay=0s",
+            "--delete-delay=0s",
+        ],
+        timeout=120,
+        env=env,
+    )
     return code, out + err
 
 
@@ -131,12 +196,22 @@ def ship_and_compact(cloud, bucket_flag):
     data = make_data(12, start=START)
     before, blocks = samples_of(data), [m["ulid"] for m, _ in metas(data)]
     large = f"/{blocks[0]}/chunks/000001"
-    with open(data + large, "ab") as f:  # nobody reads behind the last chunk, but it has to go up in parts
+    with open(
+        data + large, "ab"
+    ) as f:  # nobody reads behind the last chunk, but it has to go up in parts
         f.write(random.Random(1).randbytes(9 << 20))
-    shipper = server(data, free_port(), bucket_flag, "--storage.tsdb.retention.time=100y", "--storage.tsdb.max-block-duration=2h")
+    shipper = server(
+        data,
+        free_port(),
+        bucket_flag,
+        "--storage.tsdb.retention.time=100y",
+        "--storage.tsdb.max-block-duration=2h",
+    )
     wait_for("the uploads", lambda: len(list(metas(cloud.bucket()))) == len(blocks), deadline=120)
     assert shipper.stop() == 0, shipper.output()
-    assert len(cloud.parts) == 2 and filecmp.cmp(data + large, cloud.bucket() + large, shallow=False)
+    assert len(cloud.parts) == 2 and filecmp.cmp(
+        data + large, cloud.bucket() + large, shallow=False
+    )
     for _ in ("compacts", "deletes"):
         code, said = compact(bucket_flag)
         assert code == 0, said
@@ -147,8 +222,16 @@ def ship_and_compact(cloud, bucket_flag):
 def test_google_is_asked_with_one_token_a_process():
     cloud = Google()
     os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
-    account = {"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r", "token_uri": f"http://{cloud.address}/token"}
-    ship_and_compact(cloud, flag("GCS", bucket="b", service_account=json.dumps(account), chunk_size_bytes=1))
+    account = {
+        "type": "authorized_user",
+        "client_id": "c",
+        "client_secret": "s",
+        "refresh_token": "r",
+        "token_uri": f"http://{cloud.address}/token",
+    }
+    ship_and_compact(
+        cloud, flag("GCS", bucket="b", service_account=json.dumps(account), chunk_size_bytes=1)
+    )
     assert [login["refresh_token"] for login in cloud.logins] == ["r"] * 3, cloud.logins
 
 
@@ -156,7 +239,9 @@ def test_azure_is_asked_with_a_key_and_gets_its_container():
     cloud = Azure()
     code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
     assert code == 1 and "Who are you?" in said, said
-    code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(KEY), storage_create_container=False))
+    code, said = compact(
+        azure_flag(cloud.address, "AccountKey=" + b64(KEY), storage_create_container=False)
+    )
     assert code == 1 and "ContainerNotFound" in said, said
     ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
 
@@ -171,16 +256,37 @@ def test_a_shared_access_signature_is_sent_and_never_logged():
 
 def test_an_application_signs_in_before_azure_is_asked():
     cloud = Cloud()
-    application = flag("AZURE", storage_account="account", container="b", az_tenant_id="t", client_id="c", client_secret="sesame", max_retries=1)
-    for login, why in (cloud.address, "account.blob.core.windows.net"), ("127.0.0.1:1", "could not get a token"):
-        code, said = compact(application, AZURE_AUTHORITY_HOST="http://" + login, HTTPS_PROXY="http://127.0.0.1:1", NO_PROXY="")
+    application = flag(
+        "AZURE",
+        storage_account="account",
+        container="b",
+        az_tenant_id="t",
+        client_id="c",
+        client_secret="sesame",
+        max_retries=1,
+    )
+    for login, why in (
+        (cloud.address, "account.blob.core.windows.net"),
+        ("127.0.0.1:1", "could not get a token"),
+    ):
+        code, said = compact(
+            application,
+            AZURE_AUTHORITY_HOST="http://" + login,
+            HTTPS_PROXY="http://127.0.0.1:1",
+            NO_PROXY="",
+        )
         assert code == 1 and re.search(why + ".*refused", said) and "sesame" not in said, said
-    assert [(x["client_secret"], x["scope"]) for x in cloud.logins] == [("sesame", "https://storage.azure.com/.default")], cloud.logins
+    assert [(x["client_secret"], x["scope"]) for x in cloud.logins] == [
+        ("sesame", "https://storage.azure.com/.default")
+    ], cloud.logins
 
 
 class Keyed(S3):
     def serve(self, request, body):
-        if "Credential=WEB/" in request.headers["Authorization"] and request.headers["X-Amz-Security-Token"] == "session":
+        if (
+            "Credential=WEB/" in request.headers["Authorization"]
+            and request.headers["X-Amz-Security-Token"] == "session"
+        ):
             super().serve(request, body)
         else:
             request.answer(403)
@@ -188,18 +294,46 @@ class Keyed(S3):
 
 def test_s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not():
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
-    sts, refusing = Gate(answer=lambda _: (200, {}, keys)), Gate(answer=lambda _: (403, {}, b"<Message>Not you.</Message>"))
-    env = {"AWS_ACCESS_KEY_ID": "", "AWS_ROLE_ARN": "r", "AWS_WEB_IDENTITY_TOKEN_FILE": write(scratch() + "/token", "sesame"), "AWS_REGION": "",
-           "AWS_DEFAULT_REGION": "", "HTTPS_PROXY": "http://127.0.0.1:1", "NO_PROXY": ""}
-    for endpoint, why in (sts.url(), ""), (refusing.url(), "Not you"), ("http://127.0.0.1:1", "refused"), ("", "sts.us-east-1.amazonaws.com"):
-        code, said = compact(flag("S3", bucket="b", endpoint=Keyed().address, insecure=True, sts_endpoint=endpoint, max_retries=1), **env)
+    sts, refusing = (
+        Gate(answer=lambda _: (200, {}, keys)),
+        Gate(answer=lambda _: (403, {}, b"<Message>Not you.</Message>")),
+    )
+    env = {
+        "AWS_ACCESS_KEY_ID": "",
+        "AWS_ROLE_ARN": "r",
+        "AWS_WEB_IDENTITY_TOKEN_FILE": write(scratch() + "/token", "sesame"),
+        "AWS_REGION": "",
+        "AWS_DEFAULT_REGION": "",
+        "HTTPS_PROXY": "http://127.0.0.1:1",
+        "NO_PROXY": "",
+    }
+    for endpoint, why in (
+        (sts.url(), ""),
+        (refusing.url(), "Not you"),
+        ("http://127.0.0.1:1", "refused"),
+        ("", "sts.us-east-1.amazonaws.com"),
+    ):
+        code, said = compact(
+            flag(
+                "S3",
+                bucket="b",
+                endpoint=Keyed().address,
+                insecure=True,
+                sts_endpoint=endpoint,
+                max_retries=1,
+            ),
+            **env,
+        )
         assert code == bool(why) and why in said and "sesame" not in said, said
     assert len(sts.passed) == 1
 
 
 class Endless(S3):
     def list(self, request, _query):
-        request.answer(200, b"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken></ListBucketResult>")
+        request.answer(
+            200,
+            b"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken></ListBucketResult>",
+        )
 
 
 class Redirecting(S3):

@@ -1,4 +1,5 @@
 """Clusters of real processes: nodes that know each other, alerts for many groups, what a receiver must have heard."""
+
 import base64
 import os
 import random
@@ -26,11 +27,24 @@ class Clock:
     def __init__(self):
         folder = scratch()
         self.env = {"LD_PRELOAD": f"{folder}/skewed_clock.so", "SKEW_FILE": f"{folder}/skew"}
-        subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", self.env["LD_PRELOAD"], f"{ROOT}/tests/e2e/preload/skewed_clock.c"], check=True)
+        subprocess.run(
+            [
+                "cc",
+                "-D_GNU_SOURCE",
+                "-shared",
+                "-fPIC",
+                "-o",
+                self.env["LD_PRELOAD"],
+                f"{ROOT}/tests/e2e/preload/skewed_clock.c",
+            ],
+            check=True,
+        )
         self.skew(0)
 
     def skew(self, seconds):
-        with open(os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb") as f:  # in place: it is mapped
+        with open(
+            os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb"
+        ) as f:  # in place: it is mapped
             f.write(struct.pack("q", seconds))
 
 
@@ -44,9 +58,21 @@ class Node(Server):
 
     def begin(self, wait=True, **kept):
         peers = [f"--cluster.peer={n.host}:{n.gossip}" for n in self.cluster.nodes if n is not self]
-        flags = ["--cluster.settle-timeout=3s", f"--cluster.peer-timeout={self.cluster.peer_timeout}s", *peers, *self.more]
-        super().__init__(self.cluster.config, cluster=f"{self.host}:{self.gossip}", extra=flags, wait=False,
-                         binary=AM if self.kind == "am" else TOCSIN, name=f"{self.kind}{self.index}", **kept)
+        flags = [
+            "--cluster.settle-timeout=3s",
+            f"--cluster.peer-timeout={self.cluster.peer_timeout}s",
+            *peers,
+            *self.more,
+        ]
+        super().__init__(
+            self.cluster.config,
+            cluster=f"{self.host}:{self.gossip}",
+            extra=flags,
+            wait=False,
+            binary=AM if self.kind == "am" else TOCSIN,
+            name=f"{self.kind}{self.index}",
+            **kept,
+        )
         if wait:
             self.wait_ready()
         return self
@@ -61,11 +87,17 @@ class Node(Server):
         return len(self.status()["peers"])
 
     def silences(self, state="active"):
-        return {s["id"] for s in get_json(self.port, "/api/v2/silences") if s["status"]["state"] == state}
+        return {
+            s["id"]
+            for s in get_json(self.port, "/api/v2/silences")
+            if s["status"]["state"] == state
+        }
 
 
 class Cluster:
-    def __init__(self, *kinds, sink=None, peer_timeout=3, wait="1s", interval="10s", extra=(), config=None):
+    def __init__(
+        self, *kinds, sink=None, peer_timeout=3, wait="1s", interval="10s", extra=(), config=None
+    ):
         self.sink, self.peer_timeout = sink or Sink(), peer_timeout
         self.config = config or CONFIG.format(url=self.sink.url, wait=wait, interval=interval)
         self.nodes = []
@@ -81,43 +113,109 @@ class Cluster:
         count = count or len(self.nodes)
         for node in self.nodes:
             if node.alive():
-                wait_for(f"{node.name} sees {count} members", lambda n=node: n.members() == count, deadline, 0.1)
-                wait_for(f"{node.name} has settled", lambda n=node: n.status()["status"] == "ready", deadline, 0.1)
+                wait_for(
+                    f"{node.name} sees {count} members",
+                    lambda n=node: n.members() == count,
+                    deadline,
+                    0.1,
+                )
+                wait_for(
+                    f"{node.name} has settled",
+                    lambda n=node: n.status()["status"] == "ready",
+                    deadline,
+                    0.1,
+                )
 
     def fire(self, names, to=None, ends=None):
         batch = [alert(n, starts=time.time() - 1, ends=ends) for n in names]
         for node in to or [n for n in self.nodes if n.alive()]:
             for at in range(0, len(batch), 100):
-                post_alerts(node.port, *batch[at:at + 100])
+                post_alerts(node.port, *batch[at : at + 100])
 
     def heard(self, status="firing"):
-        return Counter(b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == status)
+        return Counter(
+            b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == status
+        )
 
     def expect_once(self, names, status="firing", deadline=30, quiet=None):
         """Each is heard, and after every member's wait is over none was heard twice."""
         wanted = set(names)
-        wait_for(f"all of {len(wanted)} are {status}", lambda: wanted <= set(self.heard(status)), deadline, 0.1)
+        wait_for(
+            f"all of {len(wanted)} are {status}",
+            lambda: wanted <= set(self.heard(status)),
+            deadline,
+            0.1,
+        )
         time.sleep(self.peer_timeout * (len(self.nodes) - 1) + 1 if quiet is None else quiet)
         twice = {n: c for n, c in self.heard(status).items() if n in wanted and c > 1}
-        assert not twice, f"{sum(twice.values()) - len(twice)} extra of {len(wanted)}: {list(twice)[:5]}"
+        assert not twice, (
+            f"{sum(twice.values()) - len(twice)} extra of {len(wanted)}: {list(twice)[:5]}"
+        )
 
 
 def certificates(folder):
     def openssl(*args):
         subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=folder)
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out", "ca.crt",
-            "-days", "2", "-subj", "/CN=cluster test")
+
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.crt",
+        "-days",
+        "2",
+        "-subj",
+        "/CN=cluster test",
+    )
     with open(os.path.join(folder, "ext"), "w", encoding="ascii") as f:
-        f.write("subjectAltName=IP:127.0.0.1,DNS:localhost\nextendedKeyUsage=serverAuth,clientAuth\n")
-    openssl("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "node.key", "-out", "node.csr",
-            "-subj", "/CN=node")
-    openssl("x509", "-req", "-in", "node.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial", "-out", "node.crt", "-days",
-            "2", "-extfile", "ext")
+        f.write(
+            "subjectAltName=IP:127.0.0.1,DNS:localhost\nextendedKeyUsage=serverAuth,clientAuth\n"
+        )
+    openssl(
+        "req",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-keyout",
+        "node.key",
+        "-out",
+        "node.csr",
+        "-subj",
+        "/CN=node",
+    )
+    openssl(
+        "x509",
+        "-req",
+        "-in",
+        "node.csr",
+        "-CA",
+        "ca.crt",
+        "-CAkey",
+        "ca.key",
+        "-CAcreateserial",
+        "-out",
+        "node.crt",
+        "-days",
+        "2",
+        "-extfile",
+        "ext",
+    )
     path = os.path.join(folder, "tls.yml")
     with open(path, "w", encoding="ascii") as f:
-        f.write("tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
-                "client_auth_type: RequireAndVerifyClientCert}\n"
-                "tls_client_config: {cert_file: node.crt, key_file: node.key, ca_file: ca.crt}\n")
+        f.write(
+            "tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
+            "client_auth_type: RequireAndVerifyClientCert}\n"
+            "tls_client_config: {cert_file: node.crt, key_file: node.key, ca_file: ca.crt}\n"
+        )
     return path
 
 
@@ -127,7 +225,10 @@ def ssl_certificate(port, folder):
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(os.path.join(folder, "node.crt"), os.path.join(folder, "node.key"))
     try:
-        with socket.create_connection(("127.0.0.1", port), timeout=2) as s, context.wrap_socket(s) as t:
+        with (
+            socket.create_connection(("127.0.0.1", port), timeout=2) as s,
+            context.wrap_socket(s) as t,
+        ):
             return t.getpeercert(True)
     except OSError:
         return None

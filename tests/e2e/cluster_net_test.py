@@ -1,5 +1,6 @@
 """The invariants of the simulator in real processes: three tocsin nodes, each in a network namespace, whose network is cut, loses in
 one direction or in all, heals, and whose names move. Needs root, ip and nft."""
+
 import pytest
 
 from net_cluster_lib import *
@@ -20,15 +21,29 @@ def test_a_partition_notifies_on_both_sides_and_heals():
             wait_for("the split is found out", lambda n=node, k=count: n.members() == k, 60, 0.2)
         alone, pair = c.nodes[0].make_silence("alone"), c.nodes[1].make_silence("pair")
         for node, comment in ((c.nodes[1], "older"), (c.nodes[0], "newer")):
-            node.ask("POST", "/api/v2/silences", {**node.ask("GET", "/api/v2/silence/" + both), "comment": comment})
+            node.ask(
+                "POST",
+                "/api/v2/silences",
+                {**node.ask("GET", "/api/v2/silence/" + both), "comment": comment},
+            )
         names = [f"apart{i}" for i in range(20)]
         c.fire(names)
-        wait_for("each is said by both sides", lambda: all(c.heard()[n] >= 2 for n in names), 60, 0.1)
+        wait_for(
+            "each is said by both sides", lambda: all(c.heard()[n] >= 2 for n in names), 60, 0.1
+        )
         c.net.heal()
         c.wait_whole(deadline=60)
         for node in c.nodes:
-            wait_for("both sides' silences are everywhere", lambda n=node: {alone, pair} <= n.silences(), 15)
-            wait_for("the newer change wins", lambda n=node: n.ask("GET", "/api/v2/silence/" + both)["comment"] == "newer", 15)
+            wait_for(
+                "both sides' silences are everywhere",
+                lambda n=node: {alone, pair} <= n.silences(),
+                15,
+            )
+            wait_for(
+                "the newer change wins",
+                lambda n=node: n.ask("GET", "/api/v2/silence/" + both)["comment"] == "newer",
+                15,
+            )
         names = [f"together{i}" for i in range(20)]
         c.fire(names)
         c.expect_once(names)
@@ -96,15 +111,28 @@ def test_a_name_that_moves_is_followed():
 def test_a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
     c = NetCluster(1, interval="1s")
     try:
+
         def inside(*argv):
-            return subprocess.run(argv, check=True, capture_output=True, text=True, preexec_fn=into(c.net.spaces[0])).stdout
+            return subprocess.run(
+                argv, check=True, capture_output=True, text=True, preexec_fn=into(c.net.spaces[0])
+            ).stdout
 
         def waits_to_be_sent():
             rows = [row.split() for row in inside("cat", "/proc/net/tcp").splitlines()[1:]]
-            return [r for r in rows if r[2].endswith(f":{c.sink.port:04X}") and r[3] != "02" and not r[4].startswith("00000000")]  # 02: SYN sent
+            return [
+                r
+                for r in rows
+                if r[2].endswith(f":{c.sink.port:04X}")
+                and r[3] != "02"
+                and not r[4].startswith("00000000")
+            ]  # 02: SYN sent
+
         c.fire(["first"])
         wait_for("a connection is kept", c.heard, 15, 0.1)
-        inside("nft", f"add table ip out; add chain ip out c {{ type filter hook output priority 0; }}; add rule ip out c tcp dport {c.sink.port} drop")
+        inside(
+            "nft",
+            f"add table ip out; add chain ip out c {{ type filter hook output priority 0; }}; add rule ip out c tcp dport {c.sink.port} drop",
+        )
         c.fire(["second"])
         wait_for("the request has left", waits_to_be_sent, 10, 0.1)
         wait_for("the kernel has given it up, too", lambda: not waits_to_be_sent(), 20, 0.2)

@@ -1,5 +1,6 @@
 """Three replicas, one notification: bursts, a killed node, a load balancer in front, restarts, TLS, encryption, and a cluster mixed with
 Debian's Alertmanager."""
+
 import pytest
 
 from cluster_lib import *
@@ -79,7 +80,11 @@ def test_a_replica_without_a_directory_is_not_ready_before_it_has_the_silences()
     assert new.stop() == 0
     old.signal(signal.SIGSTOP)
     new.begin(wait=False)
-    wait_for("it says why it is not ready", lambda: call(new.port, "GET", "/-/ready")[::2] == (503, b"joining the cluster"), 5)
+    wait_for(
+        "it says why it is not ready",
+        lambda: call(new.port, "GET", "/-/ready")[::2] == (503, b"joining the cluster"),
+        5,
+    )
     old.signal(signal.SIGCONT)
     new.wait_ready()
     assert sid in new.silences()
@@ -92,6 +97,7 @@ def test_a_receiver_that_recovers_hears_each_group_once(first_dies=False):
         taken.append(json.loads(body))
         time.sleep(0.2)
         return 200
+
     recovered, taken, sink = threading.Event(), [], Sink(answer=take)
     sink.bodies = taken.copy
     c = Cluster("tocsin", "tocsin", "tocsin", sink=sink)
@@ -111,14 +117,18 @@ def test_a_receiver_that_recovers_hears_each_group_once_without_the_first_replic
 
 def test_two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
     """Each retry is due when the attempt before it has failed."""
+
     def only_the_last_gets_through(_, __, body):
         if json.loads(body)["externalURL"].endswith(f":{last.port}"):
             through.set()
             return 200
         time.sleep(4)
         return 504
+
     through = threading.Event()
-    c = Cluster("tocsin", "tocsin", "tocsin", sink=Sink(answer=only_the_last_gets_through), peer_timeout=15)
+    c = Cluster(
+        "tocsin", "tocsin", "tocsin", sink=Sink(answer=only_the_last_gets_through), peer_timeout=15
+    )
     c.sink.server.handle_error = lambda *_: None
     last = max(c.nodes, key=lambda n: n.status()["name"])
     c.fire(["page"])
@@ -128,10 +138,16 @@ def test_two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
 def test_a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
     """The others cannot tell it from a page that never arrived."""
     for kind in ("am", "tocsin"):
+
         def kill_the_sender(n, _, body):
             if n == 0:
-                next(node for node in c.nodes if json.loads(body)["externalURL"].endswith(f":{node.port}")).kill()
+                next(
+                    node
+                    for node in c.nodes
+                    if json.loads(body)["externalURL"].endswith(f":{node.port}")
+                ).kill()
             return 200
+
         c = Cluster(kind, kind, kind, sink=Sink(answer=kill_the_sender))
         c.sink.server.handle_error = lambda *_: None
         c.fire(["page"])
@@ -148,23 +164,44 @@ def test_an_end_that_arrives_after_the_next_start_is_not_the_last_word():
                 arrives.wait(30)
             taken.append(json.loads(body)["status"])
             return 200
+
         c = Cluster(kind, kind, sink=Sink(answer=take), peer_timeout=1, interval="1s")
         c.sink.server.handle_error = lambda *_: None
         for n in (1, 2, 3):
             c.fire(["page"], ends=time.time() if n == 2 else None)
             wait_for(f"{kind}: word {n}", lambda: len(taken) >= n, 15, 0.05)
         arrives.set()
-        wait_for(f"{kind}: it is put right", lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"], 15, 0.1)
+        wait_for(
+            f"{kind}: it is put right",
+            lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"],
+            15,
+            0.1,
+        )
 
 
 def test_a_late_answer_does_not_hide_the_next_start():
     """The receiver takes all in order, but answers the first late: after another replica has told the end, as the alert fires anew."""
     answers = threading.Event()
-    c = Cluster("tocsin", "tocsin", sink=Sink(answer=lambda n, *_: 200 if n or answers.wait(30) else 500), peer_timeout=1, wait="2s", interval="1s")
+    c = Cluster(
+        "tocsin",
+        "tocsin",
+        sink=Sink(answer=lambda n, *_: 200 if n or answers.wait(30) else 500),
+        peer_timeout=1,
+        wait="2s",
+        interval="1s",
+    )
     c.fire(["page"])
     wait_for("it is taken over", lambda: c.heard()["page"] == 2, 15, 0.05)
     c.fire(["page"], ends=time.time())
-    wait_for("its end is known to both", lambda: any(samples(n.port)["alertmanager_nflog_gossip_messages_propagated_total"] >= 2 for n in c.nodes), 15, 0.05)
+    wait_for(
+        "its end is known to both",
+        lambda: any(
+            samples(n.port)["alertmanager_nflog_gossip_messages_propagated_total"] >= 2
+            for n in c.nodes
+        ),
+        15,
+        0.05,
+    )
     c.fire(["page"])
     answers.set()
     wait_for("it is paged", lambda: c.sink.bodies()[-1]["status"] == "firing", 15, 0.1)
@@ -179,7 +216,11 @@ def test_silences_and_notifications_cross_a_mixed_cluster():
     assert call(c.nodes[2].port, "DELETE", f"/api/v2/silence/{ids[0]}")[0] == 200
     assert call(c.nodes[0].port, "DELETE", f"/api/v2/silence/{ids[2]}")[0] == 200
     for node in c.nodes:
-        wait_for(f"{node.name} hears of both ends", lambda n=node: {ids[0], ids[2]} <= n.silences("expired"), 10)
+        wait_for(
+            f"{node.name} hears of both ends",
+            lambda n=node: {ids[0], ids[2]} <= n.silences("expired"),
+            10,
+        )
     names = [f"mixed{i}" for i in range(60)]
     c.fire(names)
     c.expect_once(names)
@@ -201,6 +242,7 @@ def test_a_new_certificate_is_used_without_a_restart():
 
     def shown():
         return ssl_certificate(c.nodes[0].gossip, folder)
+
     before = shown()
     certificates(folder)  # another CA, too: who kept the old one would now be alone
     wait_for("the new one", lambda: shown() not in (None, before), 10)

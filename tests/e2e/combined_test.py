@@ -18,8 +18,23 @@ from pathlib import Path
 
 import pytest
 
-from harness import (BIN, ROOT, TOCSIN, TOCSINCTL, Process, Server, Sink, alert, call, free_port,
-                     get_json, post_alerts, run, samples, wait_for)
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    Sink,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    samples,
+    wait_for,
+)
 
 pytestmark = pytest.mark.quick
 
@@ -36,8 +51,17 @@ def write(path, text):
 
 
 def start(port, *flags, cwd=None, env=None):
-    server = Process([TOCSIN, f"--web.listen-address=127.0.0.1:{port}", "--cluster.listen-address=",
-                      "--scrape.discovery-reload-interval=100ms", *flags], cwd=cwd, env=env)
+    server = Process(
+        [
+            TOCSIN,
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+            "--scrape.discovery-reload-interval=100ms",
+            *flags,
+        ],
+        cwd=cwd,
+        env=env,
+    )
     wait_for("the server to start", lambda: call(port, "GET", "/-/ready")[0] == 200, DEADLINE)
     return server
 
@@ -47,7 +71,9 @@ def query(port, expression):
 
 
 def alert_labels(port):
-    return sorted((a["labels"] for a in get_json(port, "/api/v2/alerts")), key=lambda ls: ls["alertname"])
+    return sorted(
+        (a["labels"] for a in get_json(port, "/api/v2/alerts")), key=lambda ls: ls["alertname"]
+    )
 
 
 # Several configuration files
@@ -55,36 +81,61 @@ def alert_labels(port):
 
 def test_unchanged_files_run_and_reload_together(tmp_path):
     sink, port = Sink(), free_port()
-    prometheus = write(tmp_path / "p/prometheus.yml",
-                       "global: {evaluation_interval: 200ms}\nrule_files: [rules.yml]\n")
+    prometheus = write(
+        tmp_path / "p/prometheus.yml",
+        "global: {evaluation_interval: 200ms}\nrule_files: [rules.yml]\n",
+    )
     write(tmp_path / "p/rules.yml", "groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]\n")
-    alertmanager = write(tmp_path / "a/alertmanager.yml", f"""
+    alertmanager = write(
+        tmp_path / "a/alertmanager.yml",
+        f"""
 global: {{resolve_timeout: 7m}}
 templates: [title.tmpl]
 route: {{receiver: r, group_wait: 0s}}
 receivers:
 - name: r
   webhook_configs: [{{url: '{sink.url}', payload: {{title: '{{{{ template "title" . }}}}'}}}}]
-""")
-    write(tmp_path / "a/title.tmpl", '{{ define "title" }}Alert {{ .CommonLabels.alertname }}{{ end }}')
+""",
+    )
+    write(
+        tmp_path / "a/title.tmpl",
+        '{{ define "title" }}Alert {{ .CommonLabels.alertname }}{{ end }}',
+    )
 
     # The leak checker needs ptrace, which the sandbox forbids.
-    server = start(port, f"--config.file={prometheus}", f"--config.file={alertmanager}",
-                   f"--storage.path={tmp_path}/data", "--sandbox", "--web.enable-lifecycle",
-                   "--config.auto-reload", "--config.auto-reload-interval=1s",
-                   env={"ASAN_OPTIONS": "detect_leaks=0"})
+    server = start(
+        port,
+        f"--config.file={prometheus}",
+        f"--config.file={alertmanager}",
+        f"--storage.path={tmp_path}/data",
+        "--sandbox",
+        "--web.enable-lifecycle",
+        "--config.auto-reload",
+        "--config.auto-reload-interval=1s",
+        env={"ASAN_OPTIONS": "detect_leaks=0"},
+    )
     assert wait_for("the notification", sink.bodies, DEADLINE) == [{"title": "Alert A"}]
     flags = get_json(port, "/api/v1/status/flags")["data"]
     assert flags["config.file"] == f"{prometheus},{alertmanager}"
 
     # A change to either file is loaded. The new query log is outside the sandbox's directories.
     write(alertmanager, alertmanager.read_text().replace("7m", "8m"))
-    wait_for("the reload of alertmanager.yml",
-             lambda: "resolve_timeout: 8m" in get_json(port, "/api/v2/status")["config"]["original"], DEADLINE)
+    wait_for(
+        "the reload of alertmanager.yml",
+        lambda: "resolve_timeout: 8m" in get_json(port, "/api/v2/status")["config"]["original"],
+        DEADLINE,
+    )
     write(prometheus, prometheus.read_text().replace("200ms", "200ms, query_log_file: query.log"))
-    wait_for("the reload of prometheus.yml",
-             lambda: f"{tmp_path}/p/query.log" in get_json(port, "/api/v1/status/config")["data"]["yaml"], DEADLINE)
-    wait_for("the query log", lambda: "vector(1)" in (tmp_path / "p/query.log").read_text(), DEADLINE)
+    wait_for(
+        "the reload of prometheus.yml",
+        lambda: (
+            f"{tmp_path}/p/query.log" in get_json(port, "/api/v1/status/config")["data"]["yaml"]
+        ),
+        DEADLINE,
+    )
+    wait_for(
+        "the query log", lambda: "vector(1)" in (tmp_path / "p/query.log").read_text(), DEADLINE
+    )
 
     write(prometheus, prometheus.read_text() + "route: {receiver: r}\n")
     status, _, body = call(port, "POST", "/-/reload")
@@ -93,14 +144,20 @@ receivers:
     assert server.alive()
 
 
-@pytest.mark.parametrize("relabel, labels", [
-    ("[]", {"alertname": "A", "site": "x"}),
-    ("[{action: labeldrop, regex: site}]", {"alertname": "A"}),
-], ids=["plain", "relabelled"])
+@pytest.mark.parametrize(
+    "relabel, labels",
+    [
+        ("[]", {"alertname": "A", "site": "x"}),
+        ("[{action: labeldrop, regex: site}]", {"alertname": "A"}),
+    ],
+    ids=["plain", "relabelled"],
+)
 def test_alertmanager_entry_for_this_server_adds_no_alert(tmp_path, relabel, labels):
     sink, port = Sink(), free_port()
     write(tmp_path / "rules.yml", "groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]\n")
-    config = write(tmp_path / "tocsin.yml", f"""
+    config = write(
+        tmp_path / "tocsin.yml",
+        f"""
 global: {{evaluation_interval: 200ms, external_labels: {{site: x}}}}
 rule_files: [rules.yml]
 alerting:
@@ -109,52 +166,97 @@ alerting:
     alert_relabel_configs: {relabel}
 route: {{receiver: r, group_by: ['...'], group_wait: 0s, group_interval: 1s}}
 receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]
-""")
-    start(port, f"--config.file={config}", f"--storage.path={tmp_path}/data", "--rules.alert.resend-delay=200ms")
+""",
+    )
+    start(
+        port,
+        f"--config.file={config}",
+        f"--storage.path={tmp_path}/data",
+        "--rules.alert.resend-delay=200ms",
+    )
 
     def sent_over_http():
-        return sum(value for name, value in samples(port).items()
-                   if name.startswith("prometheus_notifications_sent_total"))
+        return sum(
+            value
+            for name, value in samples(port).items()
+            if name.startswith("prometheus_notifications_sent_total")
+        )
 
     wait_for("the notification", sink.bodies, DEADLINE)
-    wait_for("the alert to be posted for longer than group_interval", lambda: sent_over_http() >= 5, DEADLINE)
+    wait_for(
+        "the alert to be posted for longer than group_interval",
+        lambda: sent_over_http() >= 5,
+        DEADLINE,
+    )
     assert alert_labels(port) == [labels]
     assert [body["commonLabels"] for body in sink.bodies()] == [labels]
 
 
 def test_replica_label_is_dropped_unless_the_rule_sets_it(tmp_path):
     port = free_port()
-    write(tmp_path / "rules.yml", """
+    write(
+        tmp_path / "rules.yml",
+        """
 groups:
 - name: g
   rules:
   - {alert: A, expr: vector(1)}
   - {alert: B, expr: vector(1), labels: {replica: database-2}}
-""")
-    config = write(tmp_path / "tocsin.yml", QUIET_ROUTE + """
+""",
+    )
+    config = write(
+        tmp_path / "tocsin.yml",
+        QUIET_ROUTE
+        + """
 global: {evaluation_interval: 200ms, external_labels: {replica: a, site: x}}
 rule_files: [rules.yml]
-""")
-    start(port, f"--config.file={config}", f"--storage.path={tmp_path}/data",
-          "--query.replica-label=replica", f"--grpc-address=127.0.0.1:{free_port()}")
+""",
+    )
+    start(
+        port,
+        f"--config.file={config}",
+        f"--storage.path={tmp_path}/data",
+        "--query.replica-label=replica",
+        f"--grpc-address=127.0.0.1:{free_port()}",
+    )
 
     wait_for("both alerts", lambda: len(alert_labels(port)) == 2, DEADLINE)
-    assert alert_labels(port) == [{"alertname": "A", "site": "x"},
-                                  {"alertname": "B", "replica": "database-2", "site": "x"}]
+    assert alert_labels(port) == [
+        {"alertname": "A", "site": "x"},
+        {"alertname": "B", "replica": "database-2", "site": "x"},
+    ]
 
 
 # Data directories
 
 
-@pytest.mark.parametrize("flags, env, existing, alerts_dir, tsdb_dir", [
-    (["--storage.path=vol"], {}, [], "vol", "vol"),
-    (["--storage.tsdb.path=vol"], {}, [], "vol", "vol"),
-    (["--storage.path=vol", "--storage.tsdb.path=vol/samples"], {}, [], "vol", "vol/samples"),
-    (["--storage.path=vol"], {}, ["data/wal/"], "vol", "data"),
-    (["--storage.path=vol"], {}, ["data/wal/", "vol/wal/"], "vol", "vol"),
-    ([], {"TOCSIN_STORAGE_PATH": "alerts"}, [], "alerts", "data"),
-    (["--storage.tsdb.path=vol"], {"TOCSIN_STORAGE_PATH": "alerts"}, ["alerts/silences"], "alerts", "vol"),
-], ids=["path", "tsdb_path", "both", "existing_samples", "moved_samples", "systemd", "existing_silences"])
+@pytest.mark.parametrize(
+    "flags, env, existing, alerts_dir, tsdb_dir",
+    [
+        (["--storage.path=vol"], {}, [], "vol", "vol"),
+        (["--storage.tsdb.path=vol"], {}, [], "vol", "vol"),
+        (["--storage.path=vol", "--storage.tsdb.path=vol/samples"], {}, [], "vol", "vol/samples"),
+        (["--storage.path=vol"], {}, ["data/wal/"], "vol", "data"),
+        (["--storage.path=vol"], {}, ["data/wal/", "vol/wal/"], "vol", "vol"),
+        ([], {"TOCSIN_STORAGE_PATH": "alerts"}, [], "alerts", "data"),
+        (
+            ["--storage.tsdb.path=vol"],
+            {"TOCSIN_STORAGE_PATH": "alerts"},
+            ["alerts/silences"],
+            "alerts",
+            "vol",
+        ),
+    ],
+    ids=[
+        "path",
+        "tsdb_path",
+        "both",
+        "existing_samples",
+        "moved_samples",
+        "systemd",
+        "existing_silences",
+    ],
+)
 def test_storage_flags_place_the_data(tmp_path, flags, env, existing, alerts_dir, tsdb_dir):
     for name in existing:
         (tmp_path / os.path.dirname(name)).mkdir(parents=True)
@@ -179,12 +281,25 @@ receivers:
 """
 
 
-@pytest.mark.parametrize("config, error", [
-    ("rule_files: [missing.yml]\n", 'tocsin.yml:1: rule_files[0]: file "missing.yml" does not exist'),
-    ("rule_files: [rules.yml]\n", 'rules.yml:5:11: group "g", rule 1, "A": could not parse expression'),
-    (QUIET_ROUTE + "templates: [bad.tmpl]\n", "tocsin.yml:3: templates[0]: template: bad.tmpl:2:"),
-    (SLACK, "tocsin.yml:6: receivers[0].slack_configs[0].title: template:"),
-], ids=["missing_rule_file", "promql", "template_file", "receiver_template"])
+@pytest.mark.parametrize(
+    "config, error",
+    [
+        (
+            "rule_files: [missing.yml]\n",
+            'tocsin.yml:1: rule_files[0]: file "missing.yml" does not exist',
+        ),
+        (
+            "rule_files: [rules.yml]\n",
+            'rules.yml:5:11: group "g", rule 1, "A": could not parse expression',
+        ),
+        (
+            QUIET_ROUTE + "templates: [bad.tmpl]\n",
+            "tocsin.yml:3: templates[0]: template: bad.tmpl:2:",
+        ),
+        (SLACK, "tocsin.yml:6: receivers[0].slack_configs[0].title: template:"),
+    ],
+    ids=["missing_rule_file", "promql", "template_file", "receiver_template"],
+)
 def test_config_check_names_file_line_and_field(tmp_path, config, error):
     write(tmp_path / "tocsin.yml", config)
     write(tmp_path / "rules.yml", "groups:\n- name: g\n  rules:\n  - alert: A\n    expr: up ==\n")
@@ -197,7 +312,9 @@ def test_config_check_names_file_line_and_field(tmp_path, config, error):
 
 
 def test_example_configuration_passes_the_check(tmp_path):
-    code, _, errors = run([TOCSIN, f"--config.file={ROOT}/config/tocsin.yml", "--config.check"], cwd=tmp_path)
+    code, _, errors = run(
+        [TOCSIN, f"--config.file={ROOT}/config/tocsin.yml", "--config.check"], cwd=tmp_path
+    )
     assert (code, errors) == (0, "")
 
 
@@ -207,30 +324,49 @@ def test_server_warns_of_mistakes_that_upstream_accepts():
     assert [server.output().count(place) for place in places] == [1, 1]
 
     server.signal(signal.SIGHUP)
-    wait_for("the warnings of the reload",
-             lambda: [server.output().count(place) for place in places] == [2, 2], DEADLINE)
+    wait_for(
+        "the warnings of the reload",
+        lambda: [server.output().count(place) for place in places] == [2, 2],
+        DEADLINE,
+    )
 
 
-@pytest.mark.parametrize("integration, fields, status, requests", [
-    ("slack", "api_url: URL, title: TEMPLATE", 200, 1),
-    ("slack", "api_url: URL, title: TEMPLATE", 400, 1),
-    ("discord", "webhook_url: URL, title: TEMPLATE", 200, 0),
-    ("webhook", "url: URL, payload: {a: TEMPLATE}", 200, 0),
-], ids=["slack", "slack_rejects", "discord", "webhook"])
+@pytest.mark.parametrize(
+    "integration, fields, status, requests",
+    [
+        ("slack", "api_url: URL, title: TEMPLATE", 200, 1),
+        ("slack", "api_url: URL, title: TEMPLATE", 400, 1),
+        ("discord", "webhook_url: URL, title: TEMPLATE", 200, 0),
+        ("webhook", "url: URL, payload: {a: TEMPLATE}", 200, 0),
+    ],
+    ids=["slack", "slack_rejects", "discord", "webhook"],
+)
 def test_template_error_reaches_log_metric_and_alert_why(integration, fields, status, requests):
     sink = Sink(answer=lambda *_: status)
-    fields = fields.replace("URL", f"'{sink.url}'").replace("TEMPLATE", """'{{ template "nosuch" . }}'""")
-    server = Server("route: {receiver: r, group_wait: 0s}\n"
-                    f"receivers: [{{name: r, {integration}_configs: [{{{fields}}}]}}]\n")
+    fields = fields.replace("URL", f"'{sink.url}'").replace(
+        "TEMPLATE", """'{{ template "nosuch" . }}'"""
+    )
+    server = Server(
+        "route: {receiver: r, group_wait: 0s}\n"
+        f"receivers: [{{name: r, {integration}_configs: [{{{fields}}}]}}]\n"
+    )
     metric = f'tocsin_notification_template_errors_total{{integration="{integration}"}}'
     assert samples(server.port)[metric] == 0
 
     post_alerts(server.port, alert("A"))
-    why = [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "alert", "why", "alertname=A"]
+    why = [
+        TOCSINCTL,
+        f"--alertmanager.url=http://127.0.0.1:{server.port}",
+        "alert",
+        "why",
+        "alertname=A",
+    ]
     wait_for("the error in alert why", lambda: "nosuch" in run(why)[1], DEADLINE)
     assert samples(server.port)[metric] == 1
-    assert re.search(rf"Failed to render notification template.* receiver=r integration={integration}\[0\].*nosuch",
-                     server.output())
+    assert re.search(
+        rf"Failed to render notification template.* receiver=r integration={integration}\[0\].*nosuch",
+        server.output(),
+    )
     assert len(sink.calls) == requests
 
 
@@ -239,32 +375,49 @@ def test_template_error_reaches_log_metric_and_alert_why(integration, fields, st
 
 def replicas_in(output):
     """Returns the web port and the pid of each replica that ./dev run has printed."""
-    return [(int(port), int(pid)) for port, pid in re.findall(r"http://127\.0\.0\.1:(\d+) +pid (\d+)", output)]
+    return [
+        (int(port), int(pid))
+        for port, pid in re.findall(r"http://127\.0\.0\.1:(\d+) +pid (\d+)", output)
+    ]
 
 
 def test_stopped_node_exporter_is_notified_once_while_a_replica_is_down(tmp_path):
     sink, exporter_port = Sink(), free_port()
-    exporter = Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter_port}"])
+    exporter = Process(
+        ["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter_port}"]
+    )
     wait_for("the node exporter", lambda: call(exporter_port, "GET", "/")[0] == 200, DEADLINE)
     shutil.copy(f"{ROOT}/config/rules.yml", tmp_path)
-    config = write(tmp_path / "tocsin.yml", Path(ROOT, "config/tocsin.yml").read_text()
-                   .replace("localhost:9100", f"127.0.0.1:{exporter_port}")
-                   .replace("http://127.0.0.1:5001/", sink.url))
+    config = write(
+        tmp_path / "tocsin.yml",
+        Path(ROOT, "config/tocsin.yml")
+        .read_text()
+        .replace("localhost:9100", f"127.0.0.1:{exporter_port}")
+        .replace("http://127.0.0.1:5001/", sink.url),
+    )
 
     demo = Process([*DEMO, f"--config.file={config}"], name="demo")
     wait_for("three replicas", lambda: len(replicas_in(demo.output())) == 3, DEADLINE)
     replicas = replicas_in(demo.output())
-    wait_for("every replica to scrape the exporter",
-             lambda: all(query(port, "node_exporter_build_info") for port, _ in replicas), DEADLINE)
+    wait_for(
+        "every replica to scrape the exporter",
+        lambda: all(query(port, "node_exporter_build_info") for port, _ in replicas),
+        DEADLINE,
+    )
 
     os.kill(replicas[0][1], signal.SIGKILL)
     exporter.kill()
-    wait_for("the alert to fire on both remaining replicas",
-             lambda: all(query(port, 'ALERTS{alertstate="firing"}') for port, _ in replicas[1:]), DEADLINE)
+    wait_for(
+        "the alert to fire on both remaining replicas",
+        lambda: all(query(port, 'ALERTS{alertstate="firing"}') for port, _ in replicas[1:]),
+        DEADLINE,
+    )
     wait_for("the notification", sink.bodies, DEADLINE)
     time.sleep(3)  # A duplicate would follow after the peer timeout of 2 seconds.
-    assert [(body["status"], body["commonLabels"]["alertname"], len(body["alerts"]))
-            for body in sink.bodies()] == [("firing", "NodeDown", 1)]
+    assert [
+        (body["status"], body["commonLabels"]["alertname"], len(body["alerts"]))
+        for body in sink.bodies()
+    ] == [("firing", "NodeDown", 1)]
     assert demo.stop() == 0
 
 
@@ -292,11 +445,16 @@ def read_until(terminal, text):
 def test_demonstration_stays_up_on_a_terminal():
     terminal, output_end = pty.openpty()
     with occupied(9090, 9091, 9092):
-        demo = subprocess.Popen(DEMO, stdin=subprocess.DEVNULL, stdout=output_end, stderr=output_end)
+        demo = subprocess.Popen(
+            DEMO, stdin=subprocess.DEVNULL, stdout=output_end, stderr=output_end
+        )
         os.close(output_end)
         try:
             output = read_until(terminal, "NodeDown resolves")
-            assert re.findall(r"Notification from replica-[23]: (\w+) NodeDown", output) == ["FIRING", "RESOLVED"]
+            assert re.findall(r"Notification from replica-[23]: (\w+) NodeDown", output) == [
+                "FIRING",
+                "RESOLVED",
+            ]
 
             replicas = replicas_in(output)
             assert len(replicas) == 3

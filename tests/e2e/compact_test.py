@@ -1,5 +1,6 @@
 """`tocsin compact` as a process: killed at any moment it loses nothing, a group that needs people is named, and what is wrong on the command
 line ends it. The bucket is a folder, its blocks are made by tocsinctl."""
+
 import json
 import os
 import random
@@ -24,7 +25,9 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
                 for t in range(start, start + hours * HOUR, step):
                     f.write(f'm{{n="{series}"}} {t % 9973 + series} {t}\n')
             f.write("# EOF\n")
-        code, out, err = run([TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", page, folder + "/blocks"])
+        code, out, err = run(
+            [TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", page, folder + "/blocks"]
+        )
         assert code == 0, out + err
         for name in os.listdir(folder + "/blocks"):
             path = os.path.join(folder, "blocks", name)
@@ -34,7 +37,11 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
                 meta = json.load(f)
             meta["minTime"] -= meta["minTime"] % (2 * HOUR * 1000)  # as a server cuts them
             meta["maxTime"] = meta["minTime"] + 2 * HOUR * 1000
-            meta["thanos"] = {"labels": {"server": server}, "downsample": {"resolution": 0}, "source": "sidecar"}
+            meta["thanos"] = {
+                "labels": {"server": server},
+                "downsample": {"resolution": 0},
+                "source": "sidecar",
+            }
             with open(path + "/meta.json", "w", encoding="utf-8") as f:
                 json.dump(meta, f)
             shutil.move(path, os.path.join(bucket, name))
@@ -43,8 +50,15 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
 
 def command(bucket, *more, port=None):
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
-    return [TOCSIN, "compact", f"--http-address=127.0.0.1:{port or free_port()}", f"--data-dir={scratch()}", f"--objstore.config={config}",
-            "--consistency-delay=0s", *more]
+    return [
+        TOCSIN,
+        "compact",
+        f"--http-address=127.0.0.1:{port or free_port()}",
+        f"--data-dir={scratch()}",
+        f"--objstore.config={config}",
+        "--consistency-delay=0s",
+        *more,
+    ]
 
 
 def metas(bucket):
@@ -67,7 +81,11 @@ def dump(bucket, all_blocks=False, server=None):
     folder = scratch()
     os.makedirs(folder + "/wal")
     for meta, marked in metas(bucket):
-        if (all_blocks or not marked) and not meta["thanos"]["downsample"]["resolution"] and server in (None, *meta["thanos"]["labels"].values()):
+        if (
+            (all_blocks or not marked)
+            and not meta["thanos"]["downsample"]["resolution"]
+            and server in (None, *meta["thanos"]["labels"].values())
+        ):
             os.symlink(os.path.join(bucket, meta["ulid"]), os.path.join(folder, meta["ulid"]))
     return samples_of(folder)
 
@@ -80,7 +98,9 @@ def test_killed_at_any_moment_it_loses_no_sample():
     chance = random.Random(1)
     ended = 0
     for _ in range(20):
-        processes = [Process(command(bucket, *more), name="compact") for more in ([], ["--delete-delay=0s"])]
+        processes = [
+            Process(command(bucket, *more), name="compact") for more in ([], ["--delete-delay=0s"])
+        ]
         time.sleep(chance.random() * 0.5)  # the moment is the test: any is right
         for process in processes:
             ended += not process.alive()
@@ -91,7 +111,10 @@ def test_killed_at_any_moment_it_loses_no_sample():
     assert dump(bucket) == before
     left = [m for m, marked in metas(bucket) if not marked]
     widths = sorted((m["maxTime"] - m["minTime"]) // HOUR // 1000 for m in left)
-    assert widths == [2, 2, 2, 2, 48, 48], (widths, ended)  # the copy of 5 minutes is the second of 48
+    assert widths == [2, 2, 2, 2, 48, 48], (
+        widths,
+        ended,
+    )  # the copy of 5 minutes is the second of 48
     code, out, err = run(command(bucket, "--delete-delay=0s"))
     assert code == 0 and len(list(metas(bucket))) == len(left) and dump(bucket) == before, out + err
 
@@ -104,7 +127,9 @@ def test_a_group_that_needs_people_is_named_and_the_others_go_on():
     with open(os.path.join(bucket, copy, "meta.json"), "w", encoding="utf-8") as f:
         json.dump({**first, "ulid": copy, "compaction": {"level": 1, "sources": [copy]}}, f)
     port = free_port()
-    process = Process(command(bucket, "--wait", "--compact.concurrency=4", port=port), name="compact")
+    process = Process(
+        command(bucket, "--wait", "--compact.concurrency=4", port=port), name="compact"
+    )
     wait_for("the halt to be told", lambda: samples(port).get("thanos_compact_halted") == 1)
     wait_for("the round's end", lambda: samples(port)["thanos_compact_iterations_total"] == 1)
     assert any(name.startswith('tocsin_compact_aside{what="0@') for name in samples(port))
@@ -115,10 +140,30 @@ def test_a_group_that_needs_people_is_named_and_the_others_go_on():
     assert marked == {"b"}, marked
     assert run(command(bucket, "--retention.resolution-raw=10d"))[0] == 1
     assert {m["thanos"]["labels"]["server"] for m, is_marked in metas(bucket) if is_marked} == {"b"}
-    code, out, err = run([TOCSINCTL, "bucket", "mark", "--objstore.config", command(bucket)[4].partition("=")[2], "--details=a copy", copy])
+    code, out, err = run(
+        [
+            TOCSINCTL,
+            "bucket",
+            "mark",
+            "--objstore.config",
+            command(bucket)[4].partition("=")[2],
+            "--details=a copy",
+            copy,
+        ]
+    )
     assert code == 0 and "marked" in out, out + err
     assert run(command(bucket))[0] == 0
-    code, out, err = run([TOCSINCTL, "-o", "json", "bucket", "ls", "--objstore.config", command(bucket)[4].partition("=")[2]])
+    code, out, err = run(
+        [
+            TOCSINCTL,
+            "-o",
+            "json",
+            "bucket",
+            "ls",
+            "--objstore.config",
+            command(bucket)[4].partition("=")[2],
+        ]
+    )
     assert [b["marks"] for b in json.loads(out) if b["ulid"] == copy] == [["no-compact"]], out + err
 
 
@@ -140,19 +185,24 @@ def test_a_selector_takes_variables_from_the_environment():
 
 
 def test_flags_that_all_roles_have_may_come_before_its_name():
-    code, out, err = run([TOCSIN, "--log.level", "warn", "--debug.name=query", "@/dev/stdin"], stdin="\n".join(command(scratch())[1:]))
+    code, out, err = run(
+        [TOCSIN, "--log.level", "warn", "--debug.name=query", "@/dev/stdin"],
+        stdin="\n".join(command(scratch())[1:]),
+    )
     assert code == 0 and "flag=debug.name" in err and "level=INFO" not in err, out + err
 
 
 def test_what_is_wrong_on_the_command_line_ends_it():
     bucket = scratch()
-    for more, text in ((["--no-such-flag"], "unknown long flag '--no-such-flag'"),
-                       (["--deduplication.func=penalty"], "at least one replica label"),
-                       (["--retention.resolution-raw=39h"], "40 hours"),
-                       (['--retention.series=7d {r!="a",c="x"}', "--deduplication.replica-label=r"], "takes away"),
-                       (["--wait", "--wait-interval=0s"], "greater than 0"),
-                       (["--min-time=yesterday"], "neither a time"),
-                       (["--selector.relabel-config=[{action: nothing}]"], "nothing")):
+    for more, text in (
+        (["--no-such-flag"], "unknown long flag '--no-such-flag'"),
+        (["--deduplication.func=penalty"], "at least one replica label"),
+        (["--retention.resolution-raw=39h"], "40 hours"),
+        (['--retention.series=7d {r!="a",c="x"}', "--deduplication.replica-label=r"], "takes away"),
+        (["--wait", "--wait-interval=0s"], "greater than 0"),
+        (["--min-time=yesterday"], "neither a time"),
+        (["--selector.relabel-config=[{action: nothing}]"], "nothing"),
+    ):
         code, out, err = run(command(bucket, *more))
         assert code == 1 and text in out + err, (more, code, out + err)
     code, out, err = run([TOCSIN, "compact", f"--http-address=127.0.0.1:{free_port()}"])

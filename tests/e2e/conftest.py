@@ -1,4 +1,5 @@
 """Connects the harness to pytest: cleanup after each test, and process output in failure reports."""
+
 import signal
 
 import pytest

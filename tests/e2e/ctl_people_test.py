@@ -1,4 +1,5 @@
 """tocsinctl as a person on call uses it: several replicas as one, acknowledging, what a silence mutes, tables that fit the terminal."""
+
 import contextlib
 import fcntl
 import json
@@ -8,23 +9,51 @@ import struct
 import subprocess
 import termios
 
-from harness import TOCSINCTL, Process, Server, alert, call, free_port, get_json, post_alerts, run, scratch, silence, wait_for
+from harness import (
+    TOCSINCTL,
+    Process,
+    Server,
+    alert,
+    call,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    scratch,
+    silence,
+    wait_for,
+)
 
 CONFIG = "route: {receiver: all, group_wait: 1h}\nreceivers: [{name: all}]\n"
 
 
 def pods():
-    return [alert("PodCrashing", {"namespace": "a-namespace-with-a-long-name", "pod": "web-%d" % i}, {"summary": "it crashes\nagain, " * 20}) for i in range(3)]
+    return [
+        alert(
+            "PodCrashing",
+            {"namespace": "a-namespace-with-a-long-name", "pod": "web-%d" % i},
+            {"summary": "it crashes\nagain, " * 20},
+        )
+        for i in range(3)
+    ]
 
 
 def ctl(servers, *argv):
-    return run([TOCSINCTL, *(f"--alertmanager.url=http://127.0.0.1:{getattr(s, 'port', s)}" for s in servers), *argv])
+    return run(
+        [
+            TOCSINCTL,
+            *(f"--alertmanager.url=http://127.0.0.1:{getattr(s, 'port', s)}" for s in servers),
+            *argv,
+        ]
+    )
 
 
 def on_a_terminal(columns, *argv):
     master, slave = os.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
-    with subprocess.Popen([TOCSINCTL, *argv], stdout=slave, stderr=slave, stdin=subprocess.DEVNULL) as program:
+    with subprocess.Popen(
+        [TOCSINCTL, *argv], stdout=slave, stderr=slave, stdin=subprocess.DEVNULL
+    ) as program:
         os.close(slave)
         text = b""
         with contextlib.suppress(OSError):  # how a terminal says that the other end is closed
@@ -48,7 +77,11 @@ def test_a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
     assert any(line.endswith("mutes 1 alert now") for line in shown), shown
     for width in (80, 100):
         lines = on_a_terminal(width, url, "silence")
-        assert len(lines) == 2 and all(len(line) <= width for line in lines) and lines[1].split()[0] in shown, lines
+        assert (
+            len(lines) == 2
+            and all(len(line) <= width for line in lines)
+            and lines[1].split()[0] in shown
+        ), lines
 
 
 def test_a_silence_says_when_it_mutes_nothing():
@@ -58,7 +91,9 @@ def test_a_silence_says_when_it_mutes_nothing():
     assert code == 0 and "warning: the silence mutes no alert now" in err, err
     assert "mutes no alert" in ctl([s], "-v", "silence", "update", "-d", "3h", out.strip())[2]
     for pod in ("web-1", "web-9"):
-        assert ctl([s], "silence", "add", "PodCrashing", f"pod={pod}", "-c", "x")[::2] == (0, ""), pod
+        assert ctl([s], "silence", "add", "PodCrashing", f"pod={pod}", "-c", "x")[::2] == (0, ""), (
+            pod
+        )
     assert "mutes 3 alerts now" in ctl([s], "-v", "silence", "add", "PodCrashing", "-c", "x")[2]
 
 
@@ -67,8 +102,17 @@ def test_a_silence_by_fingerprint_mutes_that_alert_alone():
     post_alerts(s.port, *pods())
     chosen = get_json(s.port, "/api/v2/alerts")[1]
     assert ctl([s], "silence", "add", "--alert", chosen["fingerprint"], "-c", "x")[0] == 0
-    wait_for("one is muted", lambda: [a["fingerprint"] for a in get_json(s.port, "/api/v2/alerts?active=false")] == [chosen["fingerprint"]])
-    for wrong, why in ((["--alert=zz"], "no alert has the fingerprint"), (["--alert=" + chosen["fingerprint"], "x=y"], "matchers beside it")):
+    wait_for(
+        "one is muted",
+        lambda: (
+            [a["fingerprint"] for a in get_json(s.port, "/api/v2/alerts?active=false")]
+            == [chosen["fingerprint"]]
+        ),
+    )
+    for wrong, why in (
+        (["--alert=zz"], "no alert has the fingerprint"),
+        (["--alert=" + chosen["fingerprint"], "x=y"], "matchers beside it"),
+    ):
         code, _, err = ctl([s], "silence", "add", *wrong, "-c", "x")
         assert code == 1 and why in err, err
 
@@ -89,14 +133,30 @@ def test_replicas_are_one_view_and_their_differences_are_named():
     post_alerts(a.port, *three)
     post_alerts(b.port, *three[1:])
     code, out, err = ctl([a, b], "alert")
-    assert code == 0 and out == ctl([a], "alert")[1] and err.count("differ") == 1 and f"not at http://127.0.0.1:{b.port}" in err, (out, err)
+    assert (
+        code == 0
+        and out == ctl([a], "alert")[1]
+        and err.count("differ") == 1
+        and f"not at http://127.0.0.1:{b.port}" in err
+    ), (out, err)
     code, out, _ = ctl([b], "silence", "add", "PodCrashing", "pod=web-2", "-c", "x")
     assert ctl([a, b], "silence", "query", "-q")[1] == out
-    wait_for("another state is named", lambda: f"active at http://127.0.0.1:{a.port}, suppressed at" in ctl([a, b], "alert", "-as")[2])
+    wait_for(
+        "another state is named",
+        lambda: (
+            f"active at http://127.0.0.1:{a.port}, suppressed at" in ctl([a, b], "alert", "-as")[2]
+        ),
+    )
     gone = free_port()
     code, out, err = ctl([gone, a], "alert")
-    assert code == 0 and out.count("PodCrashing") == 3 and f"no answer from http://127.0.0.1:{gone}" in err, err
-    assert ctl([gone, a], "silence", "add", "Q", "-c", "x")[0] == 0, "the one that is there takes it"
+    assert (
+        code == 0
+        and out.count("PodCrashing") == 3
+        and f"no answer from http://127.0.0.1:{gone}" in err
+    ), err
+    assert ctl([gone, a], "silence", "add", "Q", "-c", "x")[0] == 0, (
+        "the one that is there takes it"
+    )
     assert ctl([gone, free_port()], "alert")[0] == 1
     code, _, err = ctl([a, a], "alert")
     assert code == 1 and "cannot be repeated" in err, err
@@ -105,11 +165,22 @@ def test_replicas_are_one_view_and_their_differences_are_named():
 def test_pods_that_differ_at_the_end_of_long_names_are_told_apart():
     s = Server(CONFIG)
     ends = ("x2k9f", "x8h2q", "zz81b")
-    post_alerts(s.port, *(alert("KubeDeploymentReplicasMismatchForTooLong", {"namespace": "shop", "pod": "checkout-service-7d9f8b6c5d-" + end},
-                                {"summary": "Pod is crash looping."}) for end in ends))
+    post_alerts(
+        s.port,
+        *(
+            alert(
+                "KubeDeploymentReplicasMismatchForTooLong",
+                {"namespace": "shop", "pod": "checkout-service-7d9f8b6c5d-" + end},
+                {"summary": "Pod is crash looping."},
+            )
+            for end in ends
+        ),
+    )
     for columns in (70, 80, 120, 200):
         lines = on_a_terminal(columns, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert")
-        assert all(len(line) <= columns for line in lines) and all(end in "".join(lines) for end in ends), lines
+        assert all(len(line) <= columns for line in lines) and all(
+            end in "".join(lines) for end in ends
+        ), lines
 
 
 def test_an_alert_that_nobody_hears_of_says_so():
@@ -129,38 +200,73 @@ receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0
     post_alerts(s.port, *map(alert, states))
 
     def shown():
-        lines = on_a_terminal(80, f"--alertmanager.url=http://127.0.0.1:{s.port}", "--alertmanager.url=http://127.0.0.1:1", "alert")
+        lines = on_a_terminal(
+            80,
+            f"--alertmanager.url=http://127.0.0.1:{s.port}",
+            "--alertmanager.url=http://127.0.0.1:1",
+            "alert",
+        )
         return dict(re.findall(r"^(\w+) +[0-9a-f]{8}  (.+?)  ", "\n".join(lines), re.M))
+
     wait_for("each has its state", lambda: shown() == states, 60, 0.2)
     assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
 
 
 def test_a_replica_that_never_met_its_peer_says_so():
-    s = Server(CONFIG, cluster=f"127.0.0.1:{free_port()}", extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"])
-    wait_for("the warning", lambda: "has never reached 1 of its peers" in ctl([s], "-v", "cluster")[2], 60, 0.2)
+    s = Server(
+        CONFIG,
+        cluster=f"127.0.0.1:{free_port()}",
+        extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"],
+    )
+    wait_for(
+        "the warning",
+        lambda: "has never reached 1 of its peers" in ctl([s], "-v", "cluster")[2],
+        60,
+        0.2,
+    )
     assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
 
 
 def test_a_label_cannot_command_the_terminal():
     s = Server(CONFIG)
     post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
-    for verb in ("alert", "alert -o extended", "alert -o json", "alert why Evil", "alert watch --count=1 -o extended"):
-        shown = "".join(on_a_terminal(200, f"--alertmanager.url=http://127.0.0.1:{s.port}", *verb.split()))
+    for verb in (
+        "alert",
+        "alert -o extended",
+        "alert -o json",
+        "alert why Evil",
+        "alert watch --count=1 -o extended",
+    ):
+        shown = "".join(
+            on_a_terminal(200, f"--alertmanager.url=http://127.0.0.1:{s.port}", *verb.split())
+        )
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
 def test_a_backup_to_a_full_disk_fails():
     url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
     with open("/dev/full", "r+b") as full:
-        done = subprocess.run([TOCSINCTL, url, "silence", "-o", "json"], stdout=full, stderr=subprocess.PIPE, timeout=60)
+        done = subprocess.run(
+            [TOCSINCTL, url, "silence", "-o", "json"],
+            stdout=full,
+            stderr=subprocess.PIPE,
+            timeout=60,
+        )
     assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
 
 
 def test_long_work_shows_how_far_it_is():
     url, folder = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
-    for text, verb, more, what in ((json.dumps([silence({"a": str(i)}) for i in range(4)]), "silence import", url, "importing silences"),
-                                   (samples, "tsdb create-blocks-from openmetrics", folder + "/blocks", "writing blocks")):
+    for text, verb, more, what in (
+        (
+            json.dumps([silence({"a": str(i)}) for i in range(4)]),
+            "silence import",
+            url,
+            "importing silences",
+        ),
+        (samples, "tsdb create-blocks-from openmetrics", folder + "/blocks", "writing blocks"),
+    ):
         with open(folder + "/input", "w", encoding="ascii") as f:
             f.write(text)
         argv = [*verb.split(), folder + "/input", more]
@@ -174,7 +280,11 @@ def test_a_listener_shows_the_notifications_that_it_is_sent():
     port = free_port()
     listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1"])
     wait_for("the listener", lambda: call(port, "GET", "/")[0] == 405, 60)
-    s = Server(f"route: {{receiver: me, group_wait: 0s}}\nreceivers: [{{name: me, webhook_configs: [{{url: 'http://127.0.0.1:{port}/'}}]}}]\n")
+    s = Server(
+        f"route: {{receiver: me, group_wait: 0s}}\nreceivers: [{{name: me, webhook_configs: [{{url: 'http://127.0.0.1:{port}/'}}]}}]\n"
+    )
     post_alerts(s.port, alert("Down", {}, {"summary": "it is down"}))
     assert listener.p.wait(60) == 0
-    assert re.search(r"NOTIFICATION  firing .* to me.*\n +firing .*Down.*  it is down\n", listener.output()), listener.output()
+    assert re.search(
+        r"NOTIFICATION  firing .* to me.*\n +firing .*Down.*  it is down\n", listener.output()
+    ), listener.output()

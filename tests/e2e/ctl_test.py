@@ -1,5 +1,6 @@
 """tocsinctl beside Debian's amtool: the same command lines against servers in the same state give the same stdout and exit code; and
 what tocsinctl can beyond it. What a silence's id or the present minute is differs from run to run and is replaced."""
+
 import fcntl
 import json
 import os
@@ -16,7 +17,18 @@ import time
 
 import pytest
 
-from harness import TOCSINCTL, Server, Sink, call, get_json, require_program, rfc3339, run, scratch, wait_for
+from harness import (
+    TOCSINCTL,
+    Server,
+    Sink,
+    call,
+    get_json,
+    require_program,
+    rfc3339,
+    run,
+    scratch,
+    wait_for,
+)
 from local_servers import Gate, write
 
 CONFIG = """
@@ -46,9 +58,20 @@ FILES = {
     "with-templates.yml": "route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: ['*.tmpl']\n",
     "x.tmpl": '{{ define "greet" }}hello {{ .Status | toUpper }} {{ len .Alerts.Firing }}{{ end }}',
     "data.json": '{"status": "firing", "commonLabels": {"a": "<b> & \\"c\\""}, "alerts": [{"status": "firing", "labels": {"x": "y"}}]}',
-    "import.json": json.dumps([{"matchers": [{"name": "imported", "value": "yes", "isRegex": False, "isEqual": True}], "id": "",
-                                "startsAt": "2040-01-01T00:00:00.000Z", "endsAt": "2040-02-01T00:00:00.000Z",
-                                "createdBy": "ann", "comment": "from a file"}]),
+    "import.json": json.dumps(
+        [
+            {
+                "matchers": [
+                    {"name": "imported", "value": "yes", "isRegex": False, "isEqual": True}
+                ],
+                "id": "",
+                "startsAt": "2040-01-01T00:00:00.000Z",
+                "endsAt": "2040-02-01T00:00:00.000Z",
+                "createdBy": "ann",
+                "comment": "from a file",
+            }
+        ]
+    ),
     "folder/file": "",
 }
 UNKNOWN = "11111111-2222-4333-8444-555555555555"
@@ -199,16 +222,50 @@ def matcher(name, value, regex=False, equal=True):
 
 def fill(port, base):
     def alert(minutes, annotations=None, **labels):
-        return {"labels": labels, "annotations": annotations or {}, "startsAt": rfc3339(base - 60 * minutes),
-                "endsAt": rfc3339(base + 36000), "generatorURL": "http://gen/" + labels["alertname"]}
-    post(port, "/api/v2/alerts", [alert(90, {"summary": "full"}, alertname="Disk", host="db1", severity="critical", team="db"),
-                                  alert(60, {"summary": "filling"}, alertname="Disk", host="db2", severity="warning", team="db"),
-                                  alert(30, {"two": "b", "one": "a"}, alertname="Load", host="web1", zone="eu"),
-                                  alert(10, None, alertname="Muted", host="h3")])
+        return {
+            "labels": labels,
+            "annotations": annotations or {},
+            "startsAt": rfc3339(base - 60 * minutes),
+            "endsAt": rfc3339(base + 36000),
+            "generatorURL": "http://gen/" + labels["alertname"],
+        }
+
+    post(
+        port,
+        "/api/v2/alerts",
+        [
+            alert(
+                90,
+                {"summary": "full"},
+                alertname="Disk",
+                host="db1",
+                severity="critical",
+                team="db",
+            ),
+            alert(
+                60,
+                {"summary": "filling"},
+                alertname="Disk",
+                host="db2",
+                severity="warning",
+                team="db",
+            ),
+            alert(30, {"two": "b", "one": "a"}, alertname="Load", host="web1", zone="eu"),
+            alert(10, None, alertname="Muted", host="h3"),
+        ],
+    )
     ids = []
-    for end, who, comment, matchers in ((3600, "ann", "known", [matcher("alertname", "Muted")]),
-                                        (7200, "cid", "for db", [matcher("alertname", "Disk"), matcher("host", "db[5-9]", True)])):
-        body = {"matchers": matchers, "startsAt": rfc3339(base), "endsAt": rfc3339(base + end), "createdBy": who, "comment": comment}
+    for end, who, comment, matchers in (
+        (3600, "ann", "known", [matcher("alertname", "Muted")]),
+        (7200, "cid", "for db", [matcher("alertname", "Disk"), matcher("host", "db[5-9]", True)]),
+    ):
+        body = {
+            "matchers": matchers,
+            "startsAt": rfc3339(base),
+            "endsAt": rfc3339(base + end),
+            "createdBy": who,
+            "comment": comment,
+        }
         ids.append(json.loads(post(port, "/api/v2/silences", body))["silenceID"])
     return ids
 
@@ -224,15 +281,34 @@ class Session:
         self.seen = {}
 
     def normal(self, text, quiet_update=False):
-        text = text.replace(f"127.0.0.1:{self.server.port}", "SERVER").replace("\u00a0", " ")  # 0.25 indents a tree by other blanks
-        text = re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}",
-                      lambda m: m[0] if m[0] == UNKNOWN else "id %033d" % self.seen.setdefault(m[0], len(self.seen) + 1), text)
+        text = text.replace(f"127.0.0.1:{self.server.port}", "SERVER").replace(
+            "\u00a0", " "
+        )  # 0.25 indents a tree by other blanks
+        text = re.sub(
+            r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}",
+            lambda m: (
+                m[0]
+                if m[0] == UNKNOWN
+                else "id %033d" % self.seen.setdefault(m[0], len(self.seen) + 1)
+            ),
+            text,
+        )
 
         def minute(m):
-            at = time.mktime(time.strptime(m[0][:19].replace("T", " "), "%Y-%m-%d %H:%M:%S")) - time.timezone
-            return m[0] if abs(at - self.base) > 10 * 86400 else "<%+07d minutes>  " % round((at - self.base) / 60)
+            at = (
+                time.mktime(time.strptime(m[0][:19].replace("T", " "), "%Y-%m-%d %H:%M:%S"))
+                - time.timezone
+            )
+            return (
+                m[0]
+                if abs(at - self.base) > 10 * 86400
+                else "<%+07d minutes>  " % round((at - self.base) / 60)
+            )
+
         text = re.sub(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d UTC", minute, text)
-        text = re.sub(r"(?m)^0x[0-9a-f]+$|^id \d+$", "an id", text) if quiet_update else text # amtool prints a pointer
+        text = (
+            re.sub(r"(?m)^0x[0-9a-f]+$|^id \d+$", "an id", text) if quiet_update else text
+        )  # amtool prints a pointer
         return re.sub(r"into config\.\w+", "into TYPE", text)
 
     def run(self, line, server):
@@ -241,7 +317,11 @@ class Session:
             argv = [w.replace(f"@{i + 1}@", one) for w in argv]
         if server:
             argv = [f"--alertmanager.url=http://127.0.0.1:{self.server.port}"] + argv
-        code, out, err = run([self.program] + argv, env={"HOME": self.folder, "TZ": "UTC", "USER": "tester"}, cwd=self.folder)
+        code, out, err = run(
+            [self.program] + argv,
+            env={"HOME": self.folder, "TZ": "UTC", "USER": "tester"},
+            cwd=self.folder,
+        )
         if line.startswith("silence add") and code == 0:
             self.ids.append(out.strip())
         return code, self.normal(out, line.startswith("silence update -q")), err
@@ -255,7 +335,9 @@ def compare(lines, server):
         theirs, mine = peer.run(line, server), ours.run(line, server)
         count += 1
         if theirs[:2] != mine[:2]:
-            wrong.append(f"{line}\n  amtool    {theirs[0]} {theirs[1]!r} | {theirs[2]!r}\n  tocsinctl {mine[0]} {mine[1]!r} | {mine[2]!r}")
+            wrong.append(
+                f"{line}\n  amtool    {theirs[0]} {theirs[1]!r} | {theirs[2]!r}\n  tocsinctl {mine[0]} {mine[1]!r} | {mine[2]!r}"
+            )
         elif theirs[0] != 0 and not mine[2]:
             wrong.append(f"{line}: a failure without a word")
     assert not wrong, f"{len(wrong)} of {count} differ:\n" + "\n".join(wrong)
@@ -271,9 +353,14 @@ def test_commands_without_a_server_are_amtools():
 
 def test_json_output_is_what_the_api_says():
     s = Session(TOCSINCTL, int(time.time()))
-    for line, path in (("-o json alert query", "/api/v2/alerts"), ("-o json silence query", "/api/v2/silences"),
-                       ("-o json config show", "/api/v2/status")):
-        code, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}"] + words(line))
+    for line, path in (
+        ("-o json alert query", "/api/v2/alerts"),
+        ("-o json silence query", "/api/v2/silences"),
+        ("-o json config show", "/api/v2/status"),
+    ):
+        code, out, _ = run(
+            [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}"] + words(line)
+        )
         theirs = get_json(s.server.port, path)
         if path.endswith("alerts"):
             theirs = [a for a in theirs if a["status"]["state"] == "active"]
@@ -286,14 +373,25 @@ def test_json_output_is_what_the_api_says():
 
 def answered(body, *argv, status=200, **how):
     """A command against a server that says this to everything."""
-    server = Gate(answer=lambda _: (status, {}, (body if isinstance(body, str) else json.dumps(body)).encode()))
+    server = Gate(
+        answer=lambda _: (
+            status,
+            {},
+            (body if isinstance(body, str) else json.dumps(body)).encode(),
+        )
+    )
     return run([TOCSINCTL, "--alertmanager.url=" + server.url(), *argv], **how)
 
 
 def ctl(s, *argv, **how):
     env = {"HOME": s.folder, "TZ": "UTC"}
     env.update(how.pop("env", {}))
-    return run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}", *argv], env=env, cwd=s.folder, **how)
+    return run(
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}", *argv],
+        env=env,
+        cwd=s.folder,
+        **how,
+    )
 
 
 class SlowApi:
@@ -317,34 +415,70 @@ class SlowApi:
 
 def test_an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
     folder, api = scratch(), SlowApi(8)
-    silences = [{"id": "", "comment": f"c{i}", "createdBy": "x", "matchers": [{"name": "a", "value": str(i), "isRegex": False}],
-                 "startsAt": "2040-01-01T00:00:00Z", "endsAt": "2040-02-01T00:00:00Z"} for i in range(20)]
+    silences = [
+        {
+            "id": "",
+            "comment": f"c{i}",
+            "createdBy": "x",
+            "matchers": [{"name": "a", "value": str(i), "isRegex": False}],
+            "startsAt": "2040-01-01T00:00:00Z",
+            "endsAt": "2040-02-01T00:00:00Z",
+        }
+        for i in range(20)
+    ]
     path = os.path.join(folder, "many.json")
     with open(path, "w", encoding="utf-8") as f:
         json.dump(silences, f)
-    done = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{api.sink.port}", "silence", "import", "-w", "8", path])
+    done = run(
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{api.sink.port}",
+            "silence",
+            "import",
+            "-w",
+            "8",
+            path,
+        ]
+    )
     assert api.most == 8, (api.most, done)
     assert sorted(b["comment"] for b in api.bodies) == sorted(s["comment"] for s in silences)
 
 
 def test_an_import_says_which_silences_were_not_taken_and_takes_the_rest():
     s, folder = Server(CONFIG), scratch()
-    good = {"comment": "c", "createdBy": "x", "matchers": [{"name": "a", "value": "1", "isRegex": False, "isEqual": True}],
-            "startsAt": "2040-01-01T00:00:00Z", "endsAt": "2040-02-01T00:00:00Z"}
-    silences = [dict(good, id=UNKNOWN)] + [dict(good, id="") for _ in range(30)] + [dict(good, id="bad", matchers=[])]
+    good = {
+        "comment": "c",
+        "createdBy": "x",
+        "matchers": [{"name": "a", "value": "1", "isRegex": False, "isEqual": True}],
+        "startsAt": "2040-01-01T00:00:00Z",
+        "endsAt": "2040-02-01T00:00:00Z",
+    }
+    silences = (
+        [dict(good, id=UNKNOWN)]
+        + [dict(good, id="") for _ in range(30)]
+        + [dict(good, id="bad", matchers=[])]
+    )
     path = os.path.join(folder, "some.json")
     with open(path, "w", encoding="utf-8") as f:
         json.dump(silences, f)
-    code, out, err = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "silence", "import", path])
+    code, out, err = run(
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "silence", "import", path]
+    )
     held = {one["id"] for one in get_json(s.port, "/api/v2/silences")}
-    assert code == 1 and "Error adding silence id='bad'" in err and "couldn't import 1 out of 32 silences" in err, (code, err)
+    assert (
+        code == 1
+        and "Error adding silence id='bad'" in err
+        and "couldn't import 1 out of 32 silences" in err
+    ), (code, err)
     assert len(held) == 31 and set(out.split()) == held and UNKNOWN not in held, (out, held)
 
 
 def test_a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
     s = Session(TOCSINCTL, int(time.time()))
     before = get_json(s.server.port, "/api/v2/silences")
-    code, out, _ = ctl(s, "silence", "add", "--preview", "Disk", "severity=~crit.*", "-o", "extended")
+    code, out, _ = ctl(
+        s, "silence", "add", "--preview", "Disk", "severity=~crit.*", "-o", "extended"
+    )
     assert code == 0 and 'host="db1"' in out and 'host="db2"' not in out and "Load" not in out, out
     code, out, _ = ctl(s, "silence", "add", "--preview", "Muted")
     assert code == 0 and "suppressed" in out, out
@@ -356,13 +490,28 @@ def test_a_watch_tells_of_new_changed_and_gone_alerts():
     s = Session(TOCSINCTL, int(time.time()))
     log = os.path.join(s.folder, "watched")
     with open(log, "wb") as out:
-        watcher = subprocess.Popen([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}", "alert", "watch", "--interval=20ms",
-                                    "-o", "json"], stdout=out, stderr=subprocess.DEVNULL, env={"HOME": s.folder})
+        watcher = subprocess.Popen(
+            [
+                TOCSINCTL,
+                f"--alertmanager.url=http://127.0.0.1:{s.server.port}",
+                "alert",
+                "watch",
+                "--interval=20ms",
+                "-o",
+                "json",
+            ],
+            stdout=out,
+            stderr=subprocess.DEVNULL,
+            env={"HOME": s.folder},
+        )
 
     def events():
         with open(log, encoding="utf-8") as f:
-            return [(e["event"], e["alert"]["labels"]["alertname"], e["state"])
-                    for e in (json.loads(line) for line in f if line.endswith("\n"))]
+            return [
+                (e["event"], e["alert"]["labels"]["alertname"], e["state"])
+                for e in (json.loads(line) for line in f if line.endswith("\n"))
+            ]
+
     try:
         wait_for("the four that are there", lambda: len(events()) == 4)
         assert ("new", "Muted", "suppressed") in events()
@@ -370,15 +519,32 @@ def test_a_watch_tells_of_new_changed_and_gone_alerts():
         wait_for("a new one", lambda: ("new", "Late", "active") in events())
         assert ctl(s, "silence", "add", "Late", "-c", "x")[0] == 0
         wait_for("another state", lambda: ("changed", "Late", "suppressed") in events())
-        post(s.server.port, "/api/v2/alerts", [{"labels": {"alertname": "Late"}, "endsAt": rfc3339(time.time() - 1),
-                                                "startsAt": rfc3339(time.time() - 60)}])
+        post(
+            s.server.port,
+            "/api/v2/alerts",
+            [
+                {
+                    "labels": {"alertname": "Late"},
+                    "endsAt": rfc3339(time.time() - 1),
+                    "startsAt": rfc3339(time.time() - 60),
+                }
+            ],
+        )
         wait_for("its end", lambda: ("gone", "Late", "suppressed") in events())
         assert len(events()) == 7
     finally:
         watcher.send_signal(signal.SIGTERM)
         watcher.wait(10)
-    piped = subprocess.run(["bash", "-c", f"{TOCSINCTL} --alertmanager.url=http://127.0.0.1:{s.server.port} alert watch --interval=1h | head -n 1"],
-                           capture_output=True, timeout=20, check=True)
+    piped = subprocess.run(
+        [
+            "bash",
+            "-c",
+            f"{TOCSINCTL} --alertmanager.url=http://127.0.0.1:{s.server.port} alert watch --interval=1h | head -n 1",
+        ],
+        capture_output=True,
+        timeout=20,
+        check=True,
+    )
     assert piped.stdout.count(b"\n") == 1, "it ends with its reader"
     code, out, _ = ctl(s, "alert", "watch", "--count=2", "--interval=1ms", "Disk")
     assert code == 0 and len(out.splitlines()) == 2 and "  +  active  " in out, out
@@ -389,16 +555,44 @@ def test_a_watch_tells_of_new_changed_and_gone_alerts():
 def test_a_watch_fits_the_terminal():
     """A table that is longer than the terminal keeps its head and its end."""
     s = Session(TOCSINCTL, int(time.time()))
-    post(s.server.port, "/api/v2/alerts", [{"labels": {"alertname": "N%02d" % i}, "startsAt": rfc3339(s.base - 300 + i)} for i in range(40)])
+    post(
+        s.server.port,
+        "/api/v2/alerts",
+        [
+            {"labels": {"alertname": "N%02d" % i}, "startsAt": rfc3339(s.base - 300 + i)}
+            for i in range(40)
+        ],
+    )
     master, slave = os.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 12, 80, 0, 0))
-    with subprocess.Popen([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}", "alert", "watch", "--count=1"], stdout=slave,
-                          stderr=subprocess.DEVNULL, env={"HOME": s.folder}) as watcher:
+    with subprocess.Popen(
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{s.server.port}",
+            "alert",
+            "watch",
+            "--count=1",
+        ],
+        stdout=slave,
+        stderr=subprocess.DEVNULL,
+        env={"HOME": s.folder},
+    ) as watcher:
         assert watcher.wait(20) == 0
     os.close(slave)
-    drawn = os.read(master, 65536).decode().rpartition("\033[2J")[2].replace("\033[?7h", "").split("\r\n")
+    drawn = (
+        os.read(master, 65536)
+        .decode()
+        .rpartition("\033[2J")[2]
+        .replace("\033[?7h", "")
+        .split("\r\n")
+    )
     os.close(master)
-    assert len(drawn) == 12 and drawn[2].startswith("Alertname ") and drawn[3] == "... 37 more" and drawn[10].startswith("N39 "), drawn
+    assert (
+        len(drawn) == 12
+        and drawn[2].startswith("Alertname ")
+        and drawn[3] == "... 37 more"
+        and drawn[10].startswith("N39 ")
+    ), drawn
 
 
 def test_a_cluster_watch_shows_the_members():
@@ -417,6 +611,7 @@ def test_a_diff_names_the_alerts_that_would_go_elsewhere():
     def write(text):
         with open(new, "w", encoding="utf-8") as f:
             f.write(text)
+
     write(CONFIG)
     code, out, _ = ctl(s, "config", "diff", "new.yml")
     assert code == 0 and out == "0 of 4 alerts would be routed differently.\n", out
@@ -426,7 +621,12 @@ def test_a_diff_names_the_alerts_that_would_go_elsewhere():
     assert re.search(r'alertname="Load".*\s\sweb\s+everyone', out), out
     code, out, _ = ctl(s, "-o", "json", "config", "diff", "new.yml")
     found = json.loads(out)
-    assert code == 1 and len(found) == 1 and found[0]["now"] == ["web"] and found[0]["new"] == ["everyone"], out
+    assert (
+        code == 1
+        and len(found) == 1
+        and found[0]["now"] == ["web"]
+        and found[0]["new"] == ["everyone"]
+    ), out
     write(CONFIG.replace("group_wait: 1h", "group_wait: 2h"))
     code, out, _ = ctl(s, "config", "diff", "new.yml")
     assert code == 1 and "wait 1h" in out and "wait 2h" in out and "4 of 4" in out, out
@@ -446,10 +646,22 @@ def test_relative_times_are_for_people():
 
 def test_times_keep_the_zone_that_they_were_written_in():
     sink = Sink()
-    code, _, err = run([TOCSINCTL, "--alertmanager.url=" + sink.url, "alert", "add", "Far", "--start=2024-01-02T00:00:00+02:00",
-                        "--end=2040-01-01T00:00:00-03:30"])
+    code, _, err = run(
+        [
+            TOCSINCTL,
+            "--alertmanager.url=" + sink.url,
+            "alert",
+            "add",
+            "Far",
+            "--start=2024-01-02T00:00:00+02:00",
+            "--end=2040-01-01T00:00:00-03:30",
+        ]
+    )
     sent = sink.bodies()[-1][0]
-    assert code == 0 and (sent["startsAt"], sent["endsAt"]) == ("2024-01-02T00:00:00.000+02:00", "2040-01-01T00:00:00.000-03:30"), err
+    assert code == 0 and (sent["startsAt"], sent["endsAt"]) == (
+        "2024-01-02T00:00:00.000+02:00",
+        "2040-01-01T00:00:00.000-03:30",
+    ), err
     if shutil.which("prometheus-alertmanager"):  # 0.25 shows the sender's zone
         old = Server(CONFIG, binary="prometheus-alertmanager")
         post(old.port, "/api/v2/alerts", [sent])
@@ -461,7 +673,14 @@ def test_many_alerts_are_sorted_at_once():
     """By start, and those of one start as the API gave them."""
     server = Server(CONFIG)
     now = time.time()
-    post(server.port, "/api/v2/alerts", [{"labels": {"alertname": "N%05d" % i}, "startsAt": rfc3339(now - i % 7 * 60)} for i in range(20000)])
+    post(
+        server.port,
+        "/api/v2/alerts",
+        [
+            {"labels": {"alertname": "N%05d" % i}, "startsAt": rfc3339(now - i % 7 * 60)}
+            for i in range(20000)
+        ],
+    )
     order = [a["labels"]["alertname"] for a in get_json(server.port, "/api/v2/alerts")]
     started = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
     _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "alert"])
@@ -475,7 +694,9 @@ def test_defaults_come_from_amtools_files_and_the_command_line_wins():
     home = scratch()
     os.makedirs(os.path.join(home, ".config", "amtool"))
     with open(os.path.join(home, ".config", "amtool", "config.yml"), "w", encoding="utf-8") as f:
-        f.write(f"alertmanager.url: http://127.0.0.1:{s.server.port}\nauthor: filed\ncomment_required: false\noutput: extended\nunknown: 1\n")
+        f.write(
+            f"alertmanager.url: http://127.0.0.1:{s.server.port}\nauthor: filed\ncomment_required: false\noutput: extended\nunknown: 1\n"
+        )
     env = {"HOME": home, "TZ": "UTC"}
     code, out, err = run([TOCSINCTL, "silence", "add", "Q"], env=env)
     assert code == 0, err
@@ -516,6 +737,7 @@ def test_help_is_given_for_every_command_in_every_way():
         names = re.findall(r"^  ([a-z-]+)", body[1].split("\n\n")[0], re.M)
         assert names, text
         return sum(commands([*path, name]) for name in names)
+
     assert commands([]) >= 16
     assert run([TOCSINCTL, "help", "alert"])[1] != run([TOCSINCTL, "help"])[1]
 
@@ -523,15 +745,22 @@ def test_help_is_given_for_every_command_in_every_way():
 def test_shells_complete_commands_flags_and_choices():
     def offered(*argv):
         return run([TOCSINCTL, "--completion-bash", *argv])[1].split()
+
     assert {"help", "alert", "silence", "config"} <= set(offered(""))
     assert offered("silence", "") == ["add", "expire", "import", "query", "update"]
-    assert "--preview" in offered("silence", "add", "--") and "--alertmanager.url" in offered("silence", "add", "--")
+    assert "--preview" in offered("silence", "add", "--") and "--alertmanager.url" in offered(
+        "silence", "add", "--"
+    )
     assert offered("alert", "query", "-o", "") == ["simple", "extended", "json"]
     for shell in ("bash", "zsh"):
         code, script, _ = run([TOCSINCTL, f"--completion-script-{shell}"])
         assert code == 0 and "tocsinctl" in script and "%" not in script
     script = run([TOCSINCTL, "--completion-script-bash"])[1]
-    ask = script + "\nCOMP_WORDS=('%s' config ro); COMP_CWORD=2; _tocsinctl_complete; echo \"${COMPREPLY[@]}\"\n" % TOCSINCTL
+    ask = (
+        script
+        + "\nCOMP_WORDS=('%s' config ro); COMP_CWORD=2; _tocsinctl_complete; echo \"${COMPREPLY[@]}\"\n"
+        % TOCSINCTL
+    )
     code, out, err = run(["bash", "-c", ask])
     assert code == 0 and out.strip() == "routes", out + err
 
@@ -554,8 +783,15 @@ def test_zsh_completes_sourced_and_from_a_folder():
     _, script, _ = run([TOCSINCTL, "--completion-script-zsh"])
     with open(os.path.join(folder, "_tocsinctl"), "w", encoding="utf-8") as f:
         f.write(script)
-    path = {"PATH": os.path.abspath(os.path.dirname(TOCSINCTL)) + ":" + os.environ["PATH"], "HOME": folder, "TERM": "xterm"}
-    for begin in (f"source {folder}/_tocsinctl", f"fpath=({folder} $fpath); autoload -U compinit && compinit -u"):
+    path = {
+        "PATH": os.path.abspath(os.path.dirname(TOCSINCTL)) + ":" + os.environ["PATH"],
+        "HOME": folder,
+        "TERM": "xterm",
+    }
+    for begin in (
+        f"source {folder}/_tocsinctl",
+        f"fpath=({folder} $fpath); autoload -U compinit && compinit -u",
+    ):
         code, out, err = run(["zsh", "-f", "-c", TYPED_INTO_ZSH % begin], env=path, timeout=20)
         assert code == 0 and out.strip() == "completed", out + err
 
@@ -563,13 +799,21 @@ def test_zsh_completes_sourced_and_from_a_folder():
 def test_features_choose_the_parser_of_matchers():
     folder = folder_with_files()
     with open(os.path.join(folder, "quoted.yml"), "w", encoding="utf-8") as f:
-        f.write("route: {receiver: a, routes: [{receiver: a, matchers: ['\"a b\"=c']}]}\nreceivers: [{name: a}]\n")
+        f.write(
+            "route: {receiver: a, routes: [{receiver: a, matchers: ['\"a b\"=c']}]}\nreceivers: [{name: a}]\n"
+        )
 
     def show(*flags):
-        return run([TOCSINCTL, *flags, "config", "routes", "show", "--config.file=quoted.yml"], cwd=folder)
+        return run(
+            [TOCSINCTL, *flags, "config", "routes", "show", "--config.file=quoted.yml"], cwd=folder
+        )
+
     assert show()[0] == 0 and show("--enable-feature=utf8-strict-mode")[0] == 0
     assert show("--enable-feature=classic-mode")[0] == 1
-    for wrong, why in (("nope", "unknown option 'nope'"), ("classic-mode,utf8-strict-mode", "cannot have both")):
+    for wrong, why in (
+        ("nope", "unknown option 'nope'"),
+        ("classic-mode,utf8-strict-mode", "cannot have both"),
+    ):
         code, _, err = show("--enable-feature=" + wrong)
         assert code == 1 and why in err, err
 
@@ -580,14 +824,28 @@ def test_only_another_release_is_warned_of_once():
     if shutil.which("prometheus-alertmanager"):
         old = Server(CONFIG, binary="prometheus-alertmanager")
         for flags, warnings in (([], 1), (["--no-version-check"], 0)):
-            code, _, err = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{old.port}", *flags, "alert"])
-            assert code == 0 and err.count("Warning: ") == warnings and (not warnings or "(0.34.0)" in err and "(0.25.0)" in err), err
+            code, _, err = run(
+                [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{old.port}", *flags, "alert"]
+            )
+            assert (
+                code == 0
+                and err.count("Warning: ") == warnings
+                and (not warnings or "(0.34.0)" in err and "(0.25.0)" in err)
+            ), err
 
 
 def test_a_password_goes_by_file_or_by_url_but_not_by_both():
     folder = scratch()
-    made = subprocess.run(["python3", "-c", "import crypt; print(crypt.crypt('secret', '$2b$04$' + 'abcdefghijklmnopqrstuu'))"],
-                          capture_output=True, text=True, check=False)
+    made = subprocess.run(
+        [
+            "python3",
+            "-c",
+            "import crypt; print(crypt.crypt('secret', '$2b$04$' + 'abcdefghijklmnopqrstuu'))",
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if made.returncode != 0 or not made.stdout.startswith("$2b$"):
         pytest.skip("no bcrypt in crypt()")
     with open(os.path.join(folder, "web.yml"), "w", encoding="utf-8") as f:
@@ -596,22 +854,33 @@ def test_a_password_goes_by_file_or_by_url_but_not_by_both():
         f.write("basic_auth: {username: ann, password: secret}\n")
     server = Server(CONFIG, extra=[f"--web.config.file={folder}/web.yml"], wait=False)
     url = f"127.0.0.1:{server.port}"
-    wait_for("the server asks for a password", lambda: call(server.port, "GET", "/-/ready")[0] == 401)
+    wait_for(
+        "the server asks for a password", lambda: call(server.port, "GET", "/-/ready")[0] == 401
+    )
     file_flag = f"--http.config.file={folder}/http.yml"
     assert run([TOCSINCTL, f"--alertmanager.url=http://{url}", "alert"])[0] == 1
     assert run([TOCSINCTL, f"--alertmanager.url=http://{url}", file_flag, "alert"])[0] == 0
     assert run([TOCSINCTL, f"--alertmanager.url=http://ann:secret@{url}", "alert"])[0] == 0
-    code, _, err = run([TOCSINCTL, f"--alertmanager.url=http://ann:secret@{url}", file_flag, "alert"])
+    code, _, err = run(
+        [TOCSINCTL, f"--alertmanager.url=http://ann:secret@{url}", file_flag, "alert"]
+    )
     assert code == 1 and "mutually exclusive" in err, err
 
 
 def test_the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
     server = Server(CONFIG)
-    program = [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}/?from=mail#/alerts", "silence"]
+    program = [
+        TOCSINCTL,
+        f"--alertmanager.url=http://127.0.0.1:{server.port}/?from=mail#/alerts",
+        "silence",
+    ]
     for more in (["A"], ["B", "--author="]):
         code, _, err = run(program + ["add", "-c", "c", *more], env={"USER": "somebody"})
         assert code == 0 and not err, err
-    authors = {one["matchers"][0]["value"]: one["createdBy"] for one in get_json(server.port, "/api/v2/silences")}
+    authors = {
+        one["matchers"][0]["value"]: one["createdBy"]
+        for one in get_json(server.port, "/api/v2/silences")
+    }
     assert authors == {"A": pwd.getpwuid(os.getuid()).pw_name, "B": ""}, authors
     assert len(run(program + ["query", "-q", "--within=-1h"])[1].split()) == 2
     assert run(program + ["expire", UNKNOWN])[2].endswith("deleteSilenceNotFound\n\n")
@@ -626,56 +895,122 @@ time_intervals: [{name: ever, time_intervals: [{years: ['2000:2999']}]}]
     post(server.port, "/api/v2/alerts", [{"labels": {"alertname": "A"}}])
     path = "/api/v2/alerts/groups?muted=false"
     wait_for("one group is muted", lambda: len(get_json(server.port, path)) == 1)
-    assert get_json(server.port, path)[0]["alerts"][0]["receivers"] == [{"name": "day"}, {"name": "night"}]
+    assert get_json(server.port, path)[0]["alerts"][0]["receivers"] == [
+        {"name": "day"},
+        {"name": "night"},
+    ]
 
 
 def test_the_proxy_of_the_environment_counts_unless_a_file_configures_the_client():
     proxy, folder = Gate(answer=lambda _: (200, {}, b"[]")), scratch()
     env = {"HTTP_PROXY": proxy.url(), "NO_PROXY": "", "http_proxy": "", "no_proxy": ""}
     program = [TOCSINCTL, "--alertmanager.url=http://0.0.0.0:1//a/../b/", "silence"]
-    assert run(program, env=env)[::2] == (0, "") and proxy.passed[-1].path == "http://0.0.0.0:1/b/api/v2/silences"
-    for text, said in (("{}", "connection refused"), ("tls_config: {ca_file: lost}", "failed to create a new HTTP client")):
-        code, _, err = run(program + ["--http.config.file=" + write(folder + "/http.yml", text)], env=env)
+    assert (
+        run(program, env=env)[::2] == (0, "")
+        and proxy.passed[-1].path == "http://0.0.0.0:1/b/api/v2/silences"
+    )
+    for text, said in (
+        ("{}", "connection refused"),
+        ("tls_config: {ca_file: lost}", "failed to create a new HTTP client"),
+    ):
+        code, _, err = run(
+            program + ["--http.config.file=" + write(folder + "/http.yml", text)], env=env
+        )
         assert code == 1 and said in err, err
 
 
 def test_what_is_not_the_api_is_an_error():
     assert answered("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
-    assert "[GET /alerts] getAlerts (status 404): no page" in answered("no page", "alert", status=404)[2]
+    assert (
+        "[GET /alerts] getAlerts (status 404): no page"
+        in answered("no page", "alert", status=404)[2]
+    )
 
 
 def test_tables_are_amtools_in_any_zone_and_with_any_bytes():
-    alert = {"labels": {"a": "x\0y\fz"}, "startsAt": "2024-07-01T12:00:00.000+02:00", "endsAt": "2040-01-01T12:00:00.000+02:00"}
+    alert = {
+        "labels": {"a": "x\0y\fz"},
+        "startsAt": "2024-07-01T12:00:00.000+02:00",
+        "endsAt": "2040-01-01T12:00:00.000+02:00",
+    }
     _, out, _ = answered([alert], "alert", "-o", "extended", env={"TZ": "Europe/Prague"})
-    assert out.split("\n")[1:3] == ['a="x\0y', 'z"    2024-07-01 12:00:00 +0200  2040-01-01 12:00:00 +0200      '], out
+    assert out.split("\n")[1:3] == [
+        'a="x\0y',
+        'z"    2024-07-01 12:00:00 +0200  2040-01-01 12:00:00 +0200      ',
+    ], out
     order = ["[::1]:1", "10.0.0.9:9", "10.0.0.9:10", "10.0.0.10:1", "[fd00::9]:1", "[fd00::10]:1"]
-    _, out, _ = answered({"cluster": {"peers": [{"address": a, "name": "n"} for a in sorted(order)]}}, "cluster", "-o", "extended")
+    _, out, _ = answered(
+        {"cluster": {"peers": [{"address": a, "name": "n"} for a in sorted(order)]}},
+        "cluster",
+        "-o",
+        "extended",
+    )
     assert out.splitlines()[3:] == ["Address       Name"] + [f"{a:14}n  " for a in order], out
 
 
 def test_the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
     s = Session(TOCSINCTL, int(time.time()))
     os.makedirs(s.folder + "/.config/amtool")
-    path = write(s.folder + "/.config/amtool/config.yml", "require-comment: False\nconfig.file: bad.yml\nhttp.config.file: data.json\n")
+    path = write(
+        s.folder + "/.config/amtool/config.yml",
+        "require-comment: False\nconfig.file: bad.yml\nhttp.config.file: data.json\n",
+    )
     os.symlink(os.path.abspath(TOCSINCTL), s.folder + "/promtool")
-    assert run([s.folder + "/promtool", "check", "healthy", f"--url=http://127.0.0.1:{s.server.port}"], env={"HOME": s.folder})[0] == 0
+    assert (
+        run(
+            [s.folder + "/promtool", "check", "healthy", f"--url=http://127.0.0.1:{s.server.port}"],
+            env={"HOME": s.folder},
+        )[0]
+        == 0
+    )
     write(path, "require-comment: False\nconfig.file: bad.yml\n")
-    assert ctl(s, "silence", "add", "Q")[0] == 0 and ctl(s, "config", "routes", "test") == (0, "everyone\n", "")
+    assert ctl(s, "silence", "add", "Q")[0] == 0 and ctl(s, "config", "routes", "test") == (
+        0,
+        "everyone\n",
+        "",
+    )
     for text in ("author=ann", "author: [ann, bob]"):
         write(path, text)
         assert "could not load config file" in ctl(s, "alert")[2], text
 
 
 def test_an_update_counts_though_the_next_replica_has_not_heard_of_it():
-    old = {"id": UNKNOWN, "status": {"state": "pending"}, "updatedAt": "2024-01-01T00:00:00.000Z", "comment": "old", "createdBy": "x",
-           "endsAt": "2040-02-01T00:00:00.000Z", "matchers": [matcher("a", "1")], "startsAt": "2040-01-01T00:00:00.000Z"}
+    old = {
+        "id": UNKNOWN,
+        "status": {"state": "pending"},
+        "updatedAt": "2024-01-01T00:00:00.000Z",
+        "comment": "old",
+        "createdBy": "x",
+        "endsAt": "2040-02-01T00:00:00.000Z",
+        "matchers": [matcher("a", "1")],
+        "startsAt": "2040-01-01T00:00:00.000Z",
+    }
     for given in (UNKNOWN, "another"):
-        replicas = Gate(answer=lambda r: (200 if r.method == "POST" or r.path.endswith(UNKNOWN) else 404, {},
-                                          json.dumps({"silenceID": given} if r.method == "POST" else old).encode()))
-        code, out, err = run([TOCSINCTL, "--alertmanager.url=" + replicas.url(), "-o", "json", "silence", "update", "-c", "new", UNKNOWN])
+        replicas = Gate(
+            answer=lambda r: (
+                200 if r.method == "POST" or r.path.endswith(UNKNOWN) else 404,
+                {},
+                json.dumps({"silenceID": given} if r.method == "POST" else old).encode(),
+            )
+        )
+        code, out, err = run(
+            [
+                TOCSINCTL,
+                "--alertmanager.url=" + replicas.url(),
+                "-o",
+                "json",
+                "silence",
+                "update",
+                "-c",
+                "new",
+                UNKNOWN,
+            ]
+        )
         assert code == 0 and json.loads(out) == [dict(old, id=given, comment="new")], (out, err)
 
 
 def test_a_change_is_one_line_whatever_its_labels_hold():
-    _, out, _ = answered([{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1")
+    _, out, _ = answered(
+        [{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1"
+    )
     assert out.endswith('a="x y"\n') and out.count("\n") == 1, out

@@ -1,4 +1,5 @@
 """What the API says of an alert is so at that moment: silences and inhibition are asked, not remembered."""
+
 from harness import *
 
 CONFIG = """
@@ -12,8 +13,16 @@ inhibit_rules:
 def state_of(port, name):
     """(state, silencedBy, inhibitedBy) of the one alert of that name, by both endpoints."""
     listed = [a for a in get_json(port, "/api/v2/alerts") if a["labels"]["alertname"] == name]
-    grouped = [a for g in get_json(port, "/api/v2/alerts/groups") for a in g["alerts"] if a["labels"]["alertname"] == name]
-    states = [(a["status"]["state"], a["status"]["silencedBy"], a["status"]["inhibitedBy"]) for a in listed + grouped]
+    grouped = [
+        a
+        for g in get_json(port, "/api/v2/alerts/groups")
+        for a in g["alerts"]
+        if a["labels"]["alertname"] == name
+    ]
+    states = [
+        (a["status"]["state"], a["status"]["silencedBy"], a["status"]["inhibitedBy"])
+        for a in listed + grouped
+    ]
     assert len(listed) == len(grouped) == 1 and states[0] == states[1], states
     return states[0]
 
@@ -51,17 +60,33 @@ def test_inhibition_shows_in_the_next_answer_and_so_does_its_end():
         post_alerts(server.port, alert("Source", {"kind": "source", "zone": "x"}))
         state, silenced, inhibited = state_of(server.port, "Target")
         assert state == "suppressed" and len(inhibited) == 1 and not silenced, i
-        post_alerts(server.port, alert("Source", {"kind": "source", "zone": "x"}, ends=time.time() - 1))
+        post_alerts(
+            server.port, alert("Source", {"kind": "source", "zone": "x"}, ends=time.time() - 1)
+        )
         assert state_of(server.port, "Target") == ("active", [], []), i
     # One that matches, but in another zone, and a target that comes after its source.
-    post_alerts(server.port, alert("Source", {"kind": "source", "zone": "y"}), alert("Late", {"kind": "target", "zone": "y"}))
-    assert state_of(server.port, "Target")[0] == "active" and state_of(server.port, "Late")[0] == "suppressed"
+    post_alerts(
+        server.port,
+        alert("Source", {"kind": "source", "zone": "y"}),
+        alert("Late", {"kind": "target", "zone": "y"}),
+    )
+    assert (
+        state_of(server.port, "Target")[0] == "active"
+        and state_of(server.port, "Late")[0] == "suppressed"
+    )
 
 
 def test_a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered():
     server = Server(CONFIG)
-    post_alerts(server.port, alert("Source", {"kind": "source", "zone": "x"}), alert("Target", {"kind": "target", "zone": "x"}))
-    for text, expected in ((CONFIG.partition("inhibit_rules")[0], "active"), (CONFIG, "suppressed")):
+    post_alerts(
+        server.port,
+        alert("Source", {"kind": "source", "zone": "x"}),
+        alert("Target", {"kind": "target", "zone": "x"}),
+    )
+    for text, expected in (
+        (CONFIG.partition("inhibit_rules")[0], "active"),
+        (CONFIG, "suppressed"),
+    ):
         with open(server.config_path, "w", encoding="utf-8") as f:
             f.write(text)
         assert call(server.port, "POST", "/-/reload")[0] == 200

@@ -1,5 +1,6 @@
 """What deploy/ holds works: manifests render and fit together, the arguments in them start tocsin, the unit and the package are
 sound, the image is small and complete, the mixin's alerts ask for metrics that exist. What a machine cannot do is skipped by name."""
+
 import base64
 import functools
 import gzip
@@ -12,19 +13,41 @@ import subprocess
 
 import pytest
 
-from harness import BIN, ROOT, TOCSIN, TOCSINCTL, Process, Server, call, free_port, require_program, run, scratch, skip_missing, wait_for
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    call,
+    free_port,
+    require_program,
+    run,
+    scratch,
+    skip_missing,
+    wait_for,
+)
 
 pytestmark = pytest.mark.release
 
 DEPLOY = os.path.join(ROOT, "deploy")
 KUBERNETES = os.path.join(DEPLOY, "kubernetes")
 VARIANTS = ("base", "overlays/single", "overlays/monitoring")
-KINDS = {"ServiceAccount": "v1", "ConfigMap": "v1", "Secret": "v1", "Service": "v1", "StatefulSet": "apps/v1",
-         "PodDisruptionBudget": "policy/v1", "NetworkPolicy": "networking.k8s.io/v1"}
+KINDS = {
+    "ServiceAccount": "v1",
+    "ConfigMap": "v1",
+    "Secret": "v1",
+    "Service": "v1",
+    "StatefulSet": "apps/v1",
+    "PodDisruptionBudget": "policy/v1",
+    "NetworkPolicy": "networking.k8s.io/v1",
+}
 IMAGE_BYTES_MAX = 20_000_000
 
 
 # ---- YAML as kustomize writes it: block style, plain, quoted or literal scalars, empty collections in flow style ----
+
 
 def scalar(text):
     text = text.strip()
@@ -52,14 +75,20 @@ class Reader:
     def value(self, rest, indent):
         if rest in ("|", "|-"):
             kept = []
-            while self.at < len(self.lines) and (not self.lines[self.at][1] or self.lines[self.at][0] > indent):
-                kept.append(self.lines[self.at][2][indent + 2:])
+            while self.at < len(self.lines) and (
+                not self.lines[self.at][1] or self.lines[self.at][0] > indent
+            ):
+                kept.append(self.lines[self.at][2][indent + 2 :])
                 self.at += 1
             return "\n".join(kept).rstrip("\n") + ("\n" if rest == "|" else "")
         if rest:
             return scalar(rest)
         depth, text, _ = self.peek()
-        return self.block(depth) if depth > indent or (depth == indent and text.startswith("-")) else None
+        return (
+            self.block(depth)
+            if depth > indent or (depth == indent and text.startswith("-"))
+            else None
+        )
 
     def block(self, indent):
         if self.peek()[1].startswith("- ") or self.peek()[1] == "-":
@@ -107,7 +136,9 @@ def keys_of(documents):
 def rendered(variant):
     if not shutil.which("kubectl"):
         return None
-    code, out, err = run(["kubectl", "kustomize", os.path.join(with_keys(), variant)], env={"HOME": scratch()})
+    code, out, err = run(
+        ["kubectl", "kustomize", os.path.join(with_keys(), variant)], env={"HOME": scratch()}
+    )
     assert code == 0, f"{variant}: {err}"
     return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
 
@@ -141,21 +172,39 @@ def test_manifests_have_the_right_groups_and_fields():
         for d in documents:
             assert d["apiVersion"] == KINDS[d["kind"]], d["kind"]
             assert re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", d["metadata"]["name"])
-            assert d["metadata"].get("namespace") == ("monitoring" if variant.endswith("monitoring") else None)
+            assert d["metadata"].get("namespace") == (
+                "monitoring" if variant.endswith("monitoring") else None
+            )
         spec = only(documents, "StatefulSet")["spec"]
         for field in ("serviceName", "replicas", "selector", "template", "volumeClaimTemplates"):
             assert field in spec, field
         assert spec["replicas"] == (1 if variant.endswith("single") else 3)
         pod = spec["template"]["spec"]
-        assert pod["securityContext"]["runAsNonRoot"] is True and pod["terminationGracePeriodSeconds"] >= 30
+        assert (
+            pod["securityContext"]["runAsNonRoot"] is True
+            and pod["terminationGracePeriodSeconds"] >= 30
+        )
         assert pod["serviceAccountName"] == only(documents, "ServiceAccount")["metadata"]["name"]
         one = container_of(documents)
-        for field in ("name", "image", "args", "ports", "livenessProbe", "readinessProbe", "resources", "volumeMounts"):
+        for field in (
+            "name",
+            "image",
+            "args",
+            "ports",
+            "livenessProbe",
+            "readinessProbe",
+            "resources",
+            "volumeMounts",
+        ):
             assert one.get(field), field
-        assert one["securityContext"] == {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True,
-                                          "capabilities": {"drop": ["ALL"]}}
+        assert one["securityContext"] == {
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        }
         budget = only(documents, "PodDisruptionBudget")["spec"]
         assert budget["maxUnavailable"] == 1
+
     for_each_variant(check)
 
 
@@ -166,16 +215,24 @@ def test_selectors_select_the_pods():
 
         def selects(selector):
             return bool(selector) and all(labels.get(k) == v for k, v in selector.items())
+
         assert selects(stateful["selector"]["matchLabels"])
         assert selects(only(documents, "PodDisruptionBudget")["spec"]["selector"]["matchLabels"])
         policy = only(documents, "NetworkPolicy")["spec"]
         assert selects(policy["podSelector"]["matchLabels"])
-        peers = [f["podSelector"]["matchLabels"] for rule in policy["ingress"] for f in rule.get("from", [])]
+        peers = [
+            f["podSelector"]["matchLabels"]
+            for rule in policy["ingress"]
+            for f in rule.get("from", [])
+        ]
         assert peers and all(selects(p) for p in peers)
         for service in (d for d in documents if d["kind"] == "Service"):
             assert selects(service["spec"]["selector"]), service["metadata"]["name"]
-        terms = stateful["template"]["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+        terms = stateful["template"]["spec"]["affinity"]["podAntiAffinity"][
+            "preferredDuringSchedulingIgnoredDuringExecution"
+        ]
         assert all(selects(t["podAffinityTerm"]["labelSelector"]["matchLabels"]) for t in terms)
+
     for_each_variant(check)
 
 
@@ -186,15 +243,30 @@ def test_ports_probes_and_volumes_fit_together():
         flags = dict(a[2:].split("=", 1) for a in one["args"] if "cluster.peer=" not in a)
         assert ports["web"] == (int(flags["web.listen-address"].rpartition(":")[2]), "TCP")
         for probe in ("livenessProbe", "readinessProbe"):
-            assert one[probe]["httpGet"]["port"] in ports and one[probe]["httpGet"]["path"] in ("/-/healthy", "/-/ready")
+            assert one[probe]["httpGet"]["port"] in ports and one[probe]["httpGet"]["path"] in (
+                "/-/healthy",
+                "/-/ready",
+            )
         for service in (d for d in documents if d["kind"] == "Service"):
             for p in service["spec"]["ports"]:
                 assert ports[p["targetPort"]] == (p["port"], p.get("protocol", "TCP")), p
         headless = only(documents, "Service", only(documents, "StatefulSet")["spec"]["serviceName"])
-        assert headless["spec"]["clusterIP"] == "None" and headless["spec"]["publishNotReadyAddresses"] is True
-        open_ports = {(p["port"], p["protocol"]) for rule in only(documents, "NetworkPolicy")["spec"]["ingress"] for p in rule["ports"]}
+        assert (
+            headless["spec"]["clusterIP"] == "None"
+            and headless["spec"]["publishNotReadyAddresses"] is True
+        )
+        open_ports = {
+            (p["port"], p["protocol"])
+            for rule in only(documents, "NetworkPolicy")["spec"]["ingress"]
+            for p in rule["ports"]
+        }
         assert open_ports == set(ports.values())
-        to_all = {p["port"] for rule in only(documents, "NetworkPolicy")["spec"]["ingress"] if not rule.get("from") for p in rule["ports"]}
+        to_all = {
+            p["port"]
+            for rule in only(documents, "NetworkPolicy")["spec"]["ingress"]
+            if not rule.get("from")
+            for p in rule["ports"]
+        }
         assert to_all <= {ports["web"][0]}, "the mesh is for the members"
         peers = [a.split("=", 1)[1] for a in one["args"] if a.startswith("--cluster.peer=")]
         if variant.endswith("single"):
@@ -202,19 +274,31 @@ def test_ports_probes_and_volumes_fit_together():
         else:
             mesh = int(flags["cluster.listen-address"].rpartition(":")[2])
             assert {ports["mesh-tcp"], ports["mesh-udp"]} == {(mesh, "TCP"), (mesh, "UDP")}
-            replicas, name = only(documents, "StatefulSet")["spec"]["replicas"], only(documents, "StatefulSet")["metadata"]["name"]
-            assert peers == [f"{name}-{i}.{headless['metadata']['name']}:{mesh}" for i in range(replicas)]
+            replicas, name = (
+                only(documents, "StatefulSet")["spec"]["replicas"],
+                only(documents, "StatefulSet")["metadata"]["name"],
+            )
+            assert peers == [
+                f"{name}-{i}.{headless['metadata']['name']}:{mesh}" for i in range(replicas)
+            ]
         pod = only(documents, "StatefulSet")["spec"]
-        names = {v["name"] for v in pod["template"]["spec"]["volumes"]} | {v["metadata"]["name"] for v in pod["volumeClaimTemplates"]}
+        names = {v["name"] for v in pod["template"]["spec"]["volumes"]} | {
+            v["metadata"]["name"] for v in pod["volumeClaimTemplates"]
+        }
         mounts = {m["name"]: m["mountPath"] for m in one["volumeMounts"]}
         assert set(mounts) == names
         config = only(documents, "ConfigMap")
-        assert pod["template"]["spec"]["volumes"][0]["configMap"]["name"] == config["metadata"]["name"]
-        assert re.search(r"-[a-z0-9]{10}$", config["metadata"]["name"]), "a changed file must roll the pods"
+        assert (
+            pod["template"]["spec"]["volumes"][0]["configMap"]["name"] == config["metadata"]["name"]
+        )
+        assert re.search(r"-[a-z0-9]{10}$", config["metadata"]["name"]), (
+            "a changed file must roll the pods"
+        )
         assert [f"{mounts['config']}/{f}" for f in config["data"]] == [flags["config.file"]]
         assert flags["storage.path"].startswith(mounts["data"])
         code, out, _ = run([TOCSINCTL, "check-config"], stdin=config["data"]["tocsin.yml"])
         assert code == 0, out
+
     for_each_variant(check)
 
 
@@ -226,17 +310,28 @@ def start_with(arguments, config, answers, keys=""):
     ports = {}
 
     def here(argument):
-        argument = argument.replace("/run/keys", keys).replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder).replace("/data", folder)
+        argument = (
+            argument.replace("/run/keys", keys)
+            .replace("/etc/tocsin", folder)
+            .replace("/var/lib/tocsin", folder)
+            .replace("/data", folder)
+        )
         argument = argument.replace("[$(POD_IP)]", "127.0.0.1")
 
         def port(m):
             return "127.0.0.1:%d" % ports.setdefault(m[1], free_port())
+
         if "cluster.peer=" in argument:
             return argument
         return re.sub(r"(?:127\.0\.0\.1)?:(\d+)$", port, argument)
+
     process = Process([TOCSIN] + [here(a) for a in arguments], name="deployed", cwd=folder)
     for port, path in answers:
-        wait_for(f"{path}", lambda path=path, port=port: call(ports[str(port)], "GET", path, timeout=2)[0] == 200, 30)
+        wait_for(
+            f"{path}",
+            lambda path=path, port=port: call(ports[str(port)], "GET", path, timeout=2)[0] == 200,
+            30,
+        )
     assert process.alive()
     assert process.stop() == 0, process.output()[-2000:]
 
@@ -245,8 +340,17 @@ def test_the_arguments_of_the_manifests_start_tocsin():
     def check(_, documents):
         one = container_of(documents)
         named = {p["name"]: p["containerPort"] for p in one["ports"]}
-        answers = [(named[one[p]["httpGet"]["port"]], one[p]["httpGet"]["path"]) for p in ("livenessProbe", "readinessProbe")]
-        start_with(one["args"], only(documents, "ConfigMap")["data"]["tocsin.yml"], answers, keys_of(documents))
+        answers = [
+            (named[one[p]["httpGet"]["port"]], one[p]["httpGet"]["path"])
+            for p in ("livenessProbe", "readinessProbe")
+        ]
+        start_with(
+            one["args"],
+            only(documents, "ConfigMap")["data"]["tocsin.yml"],
+            answers,
+            keys_of(documents),
+        )
+
     for_each_variant(check)
 
 
@@ -263,7 +367,9 @@ def test_the_unit_is_sound():
         f.write(text.replace("/usr/bin/tocsin ", os.path.abspath(TOCSIN) + " "))
     code, out, err = run(["systemd-analyze", "verify", "--man=no", path])
     assert code == 0 and "tocsin.service" not in out + err, out + err
-    code, out, err = run(["systemd-analyze", "security", "--offline=true", "--threshold=20", path])  # of 100: how much it may do
+    code, out, err = run(
+        ["systemd-analyze", "security", "--offline=true", "--threshold=20", path]
+    )  # of 100: how much it may do
     assert code == 0, out[-300:] + err
 
 
@@ -274,11 +380,24 @@ def test_the_command_of_the_unit_starts_and_tells_the_manager():
     manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     manager.bind(os.path.join(folder, "notify"))
     manager.settimeout(20)
-    shutil.copy(os.path.join(ROOT, "config", "alertmanager.yml"), os.path.join(folder, "tocsin.yml"))
-    places = {k: v.replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder) for k, v in places.items()}
+    shutil.copy(
+        os.path.join(ROOT, "config", "alertmanager.yml"), os.path.join(folder, "tocsin.yml")
+    )
+    places = {
+        k: v.replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder)
+        for k, v in places.items()
+    }
     for more in ([], [f"--storage.path={folder}/old"]):  # the second: ARGS of Debian's Alertmanager
-        process = Process([TOCSIN, f"--web.listen-address=127.0.0.1:{free_port()}", "--cluster.listen-address=", *more], cwd=folder,
-                          env={"NOTIFY_SOCKET": os.path.join(folder, "notify"), **places})
+        process = Process(
+            [
+                TOCSIN,
+                f"--web.listen-address=127.0.0.1:{free_port()}",
+                "--cluster.listen-address=",
+                *more,
+            ],
+            cwd=folder,
+            env={"NOTIFY_SOCKET": os.path.join(folder, "notify"), **places},
+        )
         assert b"READY=1" in manager.recv(4096)
         assert process.stop() == 0
         assert b"STOPPING=1" in manager.recv(4096)
@@ -289,24 +408,48 @@ def test_the_package_holds_what_it_should():
     for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
         require_program(tool)
     folder = scratch()
-    code, out, err = run(["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", folder], timeout=300)
+    code, out, err = run(
+        ["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", folder],
+        timeout=300,
+    )
     assert code == 0, out[-2000:] + err[-2000:]
     packages = [f for f in os.listdir(folder) if f.endswith(".deb")]
     assert len(packages) == 1 and re.fullmatch(r"tocsin_[\d.]+_\w+\.deb", packages[0]), packages
     package = os.path.join(folder, packages[0])
     field = lambda name: run(["dpkg-deb", "--field", package, name])[1].strip()
     assert field("Package") == "tocsin" and field("Maintainer") and field("Description")
-    for library in ("libuv1", "libmicrohttpd12", "libcurl3-gnutls", "libgnutls30", "tzdata", "ca-certificates"):
+    for library in (
+        "libuv1",
+        "libmicrohttpd12",
+        "libcurl3-gnutls",
+        "libgnutls30",
+        "tzdata",
+        "ca-certificates",
+    ):
         assert library in field("Depends"), field("Depends")
     root = os.path.join(folder, "root")
-    assert run(["dpkg-deb", "-x", package, root])[0] == 0 and run(["dpkg-deb", "-e", package, os.path.join(folder, "control")])[0] == 0
-    for name in ("usr/bin/tocsin", "usr/bin/tocsinctl", "usr/lib/systemd/system/tocsin.service", "etc/tocsin/tocsin.yml", "etc/default/tocsin",
-                 "usr/sbin/tocsin-takeover", "usr/share/bash-completion/completions/tocsinctl",
-                 "usr/share/zsh/vendor-completions/_tocsinctl", "usr/share/doc/tocsin/operate.md",
-                 "usr/share/doc/tocsin/copyright", "usr/share/doc/tocsin/changelog.gz"):
+    assert (
+        run(["dpkg-deb", "-x", package, root])[0] == 0
+        and run(["dpkg-deb", "-e", package, os.path.join(folder, "control")])[0] == 0
+    )
+    for name in (
+        "usr/bin/tocsin",
+        "usr/bin/tocsinctl",
+        "usr/lib/systemd/system/tocsin.service",
+        "etc/tocsin/tocsin.yml",
+        "etc/default/tocsin",
+        "usr/sbin/tocsin-takeover",
+        "usr/share/bash-completion/completions/tocsinctl",
+        "usr/share/zsh/vendor-completions/_tocsinctl",
+        "usr/share/doc/tocsin/operate.md",
+        "usr/share/doc/tocsin/copyright",
+        "usr/share/doc/tocsin/changelog.gz",
+    ):
         assert os.path.isfile(os.path.join(root, name)), name
     for program in ("tocsin", "tocsinctl"):
-        with gzip.open(os.path.join(root, f"usr/share/man/man1/{program}.1.gz"), "rt", encoding="utf-8") as page:
+        with gzip.open(
+            os.path.join(root, f"usr/share/man/man1/{program}.1.gz"), "rt", encoding="utf-8"
+        ) as page:
             assert page.readline().startswith(f".TH {program} 1")
         code, out, err = run([os.path.join(root, "usr/bin", program), "--version"])
         assert code == 0 and out.startswith(program), err
@@ -315,7 +458,16 @@ def test_the_package_holds_what_it_should():
     for script in ("postinst", "prerm"):
         assert run(["sh", "-n", os.path.join(folder, "control", script)])[0] == 0
         assert os.access(os.path.join(folder, "control", script), os.X_OK)
-    assert run([os.path.join(root, "usr/bin/tocsinctl"), "check-config", os.path.join(root, "etc/tocsin/tocsin.yml")])[0] == 0
+    assert (
+        run(
+            [
+                os.path.join(root, "usr/bin/tocsinctl"),
+                "check-config",
+                os.path.join(root, "etc/tocsin/tocsin.yml"),
+            ]
+        )[0]
+        == 0
+    )
 
 
 def sanitized():
@@ -326,15 +478,21 @@ def sanitized():
 def stage(target):
     """A stage of deploy/Dockerfile, on top of those below it: {instruction: its last arguments}."""
     with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
-        found = re.search(rf"^FROM (\S+) AS {target}\n(.*?)^FROM ", f.read().replace("\\\n", " "), re.M | re.S)
-    return {**stage(found[1]), **dict(re.findall(r"^([A-Z]+) (.*)", found[2], re.M))} if found else {}
+        found = re.search(
+            rf"^FROM (\S+) AS {target}\n(.*?)^FROM ", f.read().replace("\\\n", " "), re.M | re.S
+        )
+    return (
+        {**stage(found[1]), **dict(re.findall(r"^([A-Z]+) (.*)", found[2], re.M))} if found else {}
+    )
 
 
 @functools.cache
 def image_tree():
     out = os.path.join(scratch(), "image")
     tools = ["busybox"] if shutil.which("busybox") else []
-    code, said, err = run([os.path.join(DEPLOY, "collect-libraries"), BIN, out, *tools], timeout=120)
+    code, said, err = run(
+        [os.path.join(DEPLOY, "collect-libraries"), BIN, out, *tools], timeout=120
+    )
     assert code == 0 and "image: " in said, said + err
     return out
 
@@ -344,14 +502,29 @@ def test_the_image_is_complete():
     if os.geteuid() != 0 or sanitized():
         pytest.skip("chroot needs root, sanitizers need /proc")
     out = image_tree()
-    shutil.copy(os.path.join(KUBERNETES, "base", "tocsin.yml"), os.path.join(out, "etc", "tocsin", "tocsin.yml"))
+    shutil.copy(
+        os.path.join(KUBERNETES, "base", "tocsin.yml"),
+        os.path.join(out, "etc", "tocsin", "tocsin.yml"),
+    )
     with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
         starts = re.findall(r"^ENTRYPOINT (.*)\nCMD (.*)", f.read(), re.M)
     assert len(starts) == 2, starts
-    for argv in [["/usr/bin/tocsin", "--version"], ["/usr/bin/tocsinctl", "check-config", "/etc/tocsin/tocsin.yml"],
-                 ["/bin/amtool", "--version"], ["/bin/promtool", "check", "config", "/etc/prometheus/prometheus.yml"],
-                 *([*json.loads(program), *json.loads(command), "--config.check"] for program, command in starts)]:
-        done = subprocess.run(["chroot", "--userspec=65534:65534", out, *argv], capture_output=True, text=True, check=False)
+    for argv in [
+        ["/usr/bin/tocsin", "--version"],
+        ["/usr/bin/tocsinctl", "check-config", "/etc/tocsin/tocsin.yml"],
+        ["/bin/amtool", "--version"],
+        ["/bin/promtool", "check", "config", "/etc/prometheus/prometheus.yml"],
+        *(
+            [*json.loads(program), *json.loads(command), "--config.check"]
+            for program, command in starts
+        ),
+    ]:
+        done = subprocess.run(
+            ["chroot", "--userspec=65534:65534", out, *argv],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
 
 
@@ -360,8 +533,23 @@ def test_the_image_is_small():
     nothing, so they do not count here; what it links statically instead is smaller than what it leaves out besides."""
     if sanitized():
         pytest.skip("a build with sanitizers")
-    foreign = ("libcrypto", "libssh2", "libldap", "liblber", "libsasl2", "libkrb5", "libk5crypto", "libgssapi", "libcom_err",
-               "libkeyutils", "librtmp", "libbrotli", "libpsl", "libstdc++", "libgcc_s")
+    foreign = (
+        "libcrypto",
+        "libssh2",
+        "libldap",
+        "liblber",
+        "libsasl2",
+        "libkrb5",
+        "libk5crypto",
+        "libgssapi",
+        "libcom_err",
+        "libkeyutils",
+        "librtmp",
+        "libbrotli",
+        "libpsl",
+        "libstdc++",
+        "libgcc_s",
+    )
     sizes = {}
     for folder, _, files in os.walk(image_tree()):
         for name in files:
@@ -384,18 +572,33 @@ def test_the_mixin_is_valid_and_asks_for_metrics_that_exist():
         with open(path, encoding="utf-8") as f:
             texts.append(f.read())
     if shutil.which("promtool"):
-        code, out, err = run(["promtool", "test", "rules", "tests.yml"], cwd=os.path.join(DEPLOY, "mixin"))
+        code, out, err = run(
+            ["promtool", "test", "rules", "tests.yml"], cwd=os.path.join(DEPLOY, "mixin")
+        )
         assert code == 0, out + err
     with open(os.path.join(DEPLOY, "mixin", "tests.yml"), encoding="utf-8") as f:
         tested = f.read()
     for name in re.findall(r"- alert: (\w+)", texts[0]):
         assert tested.count(f"alertname: {name}") == 2, f"{name} is not tested both ways"
     bucket = f"{{type: FILESYSTEM, config: {{directory: {scratch()}}}}}"
-    server = Server("global: {external_labels: {a: b}}\nroute: {receiver: r}\nreceivers: [{name: r}]\n", cluster=f"127.0.0.1:{free_port()}",
-                    extra=["--cluster.settle-timeout=0s", f"--storage.tsdb.path={scratch()}", f"--objstore.config={bucket}"])
+    server = Server(
+        "global: {external_labels: {a: b}}\nroute: {receiver: r}\nreceivers: [{name: r}]\n",
+        cluster=f"127.0.0.1:{free_port()}",
+        extra=[
+            "--cluster.settle-timeout=0s",
+            f"--storage.tsdb.path={scratch()}",
+            f"--objstore.config={bucket}",
+        ],
+    )
     exposed = call(server.port, "GET", "/metrics")[2].decode()
-    known = {re.sub(r"_(bucket|sum|count)$", "", m) for m in re.findall(r"^(\w+)[{ ]", exposed, re.M)}
-    asked = {re.sub(r"_(bucket|sum|count)$", "", m) for t in texts for m in re.findall(r"\b(?:tocsin|alertmanager|process)_[a-z_]+", t)
-             if not re.search(rf"record: \S*{m}", t)}
+    known = {
+        re.sub(r"_(bucket|sum|count)$", "", m) for m in re.findall(r"^(\w+)[{ ]", exposed, re.M)
+    }
+    asked = {
+        re.sub(r"_(bucket|sum|count)$", "", m)
+        for t in texts
+        for m in re.findall(r"\b(?:tocsin|alertmanager|process)_[a-z_]+", t)
+        if not re.search(rf"record: \S*{m}", t)
+    }
     assert len(asked) >= 8
     assert asked <= known, f"nobody exposes {sorted(asked - known)}"

@@ -3,6 +3,7 @@ errors fatal in a network of its own, so that the ports that the page names are 
 `./dev build`. Nothing but what the page itself says leads to the programs.
 Blocks marked `console` hold what cannot be run by a test; each of their lines is in NOT_RUN with its reason. Also: the generated
 pages are those that the tables give, links between pages lead somewhere, and every flag that a page names exists."""
+
 import glob
 import os
 import re
@@ -11,7 +12,18 @@ import subprocess
 
 import pytest
 
-from harness import BIN, ROOT, TOCSIN, TOCSINCTL, Server, call, free_port, run, scratch, skip_missing
+from harness import (
+    BIN,
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    call,
+    free_port,
+    run,
+    scratch,
+    skip_missing,
+)
 
 NOT_RUN = {
     "./dev build": "the build that this test is part of",
@@ -27,9 +39,15 @@ NOT_RUN = {
     "docker build -f deploy/Dockerfile -t tocsin .": "takes minutes; image_test does it with podman",
     "docker build -f deploy/Dockerfile --target prometheus -t tocsin:prometheus .": "as above",
     "docker build -f deploy/Dockerfile --target debug -t tocsin:debug .": "as above",
-    **{"helm install alerts deploy/helm/tocsin --set image.repository=registry.example.com/tocsin" + shape:
-       "no Kubernetes here; helm_test starts what it renders"
-       for shape in ("", " --values deploy/helm/shapes/both.yaml", " --values deploy/helm/shapes/bucket.yaml")},
+    **{
+        "helm install alerts deploy/helm/tocsin --set image.repository=registry.example.com/tocsin"
+        + shape: "no Kubernetes here; helm_test starts what it renders"
+        for shape in (
+            "",
+            " --values deploy/helm/shapes/both.yaml",
+            " --values deploy/helm/shapes/bucket.yaml",
+        )
+    },
     "tocsin-takeover prometheus-alertmanager": "would change the machine; systemd_test does it in systems that it boots",
     "tocsin-takeover --back prometheus-alertmanager": "as above",
     "systemctl enable --now tocsin": "as above",
@@ -37,7 +55,16 @@ NOT_RUN = {
 }
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
 # "unchanged": in a chroot / is no mount point, and changing its propagation fails there.
-ISOLATED = ["unshare", "-n", "-p", "-f", "--kill-child", "--mount-proc", "--propagation", "unchanged"]
+ISOLATED = [
+    "unshare",
+    "-n",
+    "-p",
+    "-f",
+    "--kill-child",
+    "--mount-proc",
+    "--propagation",
+    "unchanged",
+]
 
 
 def pages():
@@ -68,20 +95,35 @@ def prepare():
 
 
 def run_page(path, then=""):
-    if subprocess.run(ISOLATED + ["ip", "link", "set", "lo", "up"], capture_output=True).returncode != 0:
+    if (
+        subprocess.run(ISOLATED + ["ip", "link", "set", "lo", "up"], capture_output=True).returncode
+        != 0
+    ):
         pytest.skip("network namespaces need root")
     for program in ("prometheus-alertmanager", "prometheus-node-exporter", "kubectl"):
         if program in "".join(blocks(path, "sh")) and not shutil.which(program):
             skip_missing(program)
-    script = "set -euo pipefail\nset -m\n" + "\n".join(blocks(path, "sh")) + then + "\nexec 2>&-\nkill $(jobs -p) || true\n"
+    script = (
+        "set -euo pipefail\nset -m\n"
+        + "\n".join(blocks(path, "sh"))
+        + then
+        + "\nexec 2>&-\nkill $(jobs -p) || true\n"
+    )
     folder = prepare()
     with open(os.path.join(folder, "page.sh"), "w", encoding="utf-8") as f:
         f.write(script)
     env = {"HOME": os.path.join(folder, "home"), "PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
     with open(os.path.join(folder, "output"), "w+b") as out:
         try:
-            code = subprocess.run(ISOLATED + ["bash", "-c", "ip link set lo up && exec bash -x page.sh"], cwd=folder, env=env,
-                                  stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT, timeout=150).returncode
+            code = subprocess.run(
+                ISOLATED + ["bash", "-c", "ip link set lo up && exec bash -x page.sh"],
+                cwd=folder,
+                env=env,
+                stdin=subprocess.DEVNULL,
+                stdout=out,
+                stderr=subprocess.STDOUT,
+                timeout=150,
+            ).returncode
         except subprocess.TimeoutExpired:
             code = "no end within 150 s"
         out.seek(0)
@@ -90,13 +132,18 @@ def run_page(path, then=""):
         raise AssertionError(f"{os.path.relpath(path, ROOT)}: {code}\n{text[-3000:]}")
 
 
-@pytest.mark.parametrize("page", [os.path.relpath(path, ROOT) for path in pages()[1:] if blocks(path, "sh")])
+@pytest.mark.parametrize(
+    "page", [os.path.relpath(path, ROOT) for path in pages()[1:] if blocks(path, "sh")]
+)
 def test_commands_of_page_succeed(page):
     run_page(os.path.join(ROOT, page))
 
 
 def test_the_first_minute_ends_with_a_notification_on_the_screen():
-    run_page(os.path.join(ROOT, "README.md"), "\nuntil grep -q 'NOTIFICATION  firing  alertname=\"DiskFull\"' output; do sleep 0.1; done")
+    run_page(
+        os.path.join(ROOT, "README.md"),
+        "\nuntil grep -q 'NOTIFICATION  firing  alertname=\"DiskFull\"' output; do sleep 0.1; done",
+    )
 
 
 def test_what_is_not_run_is_listed_with_a_reason():
@@ -106,28 +153,43 @@ def test_what_is_not_run_is_listed_with_a_reason():
             if body.startswith("$ "):  # a recording: what follows a command is its output
                 lines = [line[2:] for line in lines if line.startswith("$ ")]
             for line in lines:
-                assert not line.strip() or line.strip() in NOT_RUN, f"{path}: {line!r} is neither run nor listed"
+                assert not line.strip() or line.strip() in NOT_RUN, (
+                    f"{path}: {line!r} is neither run nor listed"
+                )
         for kind, _ in FENCE.findall(text_of(path)):
-            assert kind in ("sh", "console", "yaml", "json", "text", "c", "promql"), f"{path}: a block marked {kind!r}"
+            assert kind in ("sh", "console", "yaml", "json", "text", "c", "promql"), (
+                f"{path}: a block marked {kind!r}"
+            )
 
 
 def test_the_configuration_page_is_what_the_tables_say():
     code, page, errors = run([os.path.join(BIN, "gen_docs")])
     assert code == 0, errors
-    assert page == text_of(os.path.join(ROOT, "docs", "configuration.md")), \
+    assert page == text_of(os.path.join(ROOT, "docs", "configuration.md")), (
         "docs/configuration.md differs: gen_docs > docs/configuration.md"
+    )
 
 
 def test_whatever_has_no_effect_is_on_the_page_of_differences():
     page = text_of(os.path.join(ROOT, "docs", "compatibility.md"))
-    inactive = page[page.index("## Accepted, not active"):page.index("## Differs on purpose")]
-    patterns = [re.escape(name).replace(r"\*", ".*") for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)]
-    names = re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true', text_of(os.path.join(ROOT, "src", "cmd", "tocsin", "flags.c")))
-    roles = page[page.index("## Thanos's roles"):]
+    inactive = page[page.index("## Accepted, not active") : page.index("## Differs on purpose")]
+    patterns = [
+        re.escape(name).replace(r"\*", ".*")
+        for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)
+    ]
+    names = re.findall(
+        r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true',
+        text_of(os.path.join(ROOT, "src", "cmd", "tocsin", "flags.c")),
+    )
+    roles = page[page.index("## Thanos's roles") :]
     for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):
         for name in re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true', text_of(path)):
             assert f"`--{name}`" in roles, f"{path}: {name} has no effect and is not listed"
-    keys = re.findall(r"^\| `(\w+)` .*\*not active\* \|$", text_of(os.path.join(ROOT, "docs", "configuration.md")), re.M)
+    keys = re.findall(
+        r"^\| `(\w+)` .*\*not active\* \|$",
+        text_of(os.path.join(ROOT, "docs", "configuration.md")),
+        re.M,
+    )
     assert len(names) > 10 and len(keys) > 5
     unlisted = [n for n in names + keys if not any(re.fullmatch(p, n) for p in patterns)]
     assert not unlisted, f"neither active nor listed: {unlisted}"
@@ -135,15 +197,34 @@ def test_whatever_has_no_effect_is_on_the_page_of_differences():
 
 def test_what_has_no_effect_is_warned_of_with_its_line():
     folder = scratch()
-    sections = {"tracing": "{endpoint: localhost:1}", "scrape_configs": "[]", "rule_files": "[]", "alerting": "{}",
-                "remote_write": "[]", "remote_read": "[]", "otlp": "{}", "runtime": "{}"}
+    sections = {
+        "tracing": "{endpoint: localhost:1}",
+        "scrape_configs": "[]",
+        "rule_files": "[]",
+        "alerting": "{}",
+        "remote_write": "[]",
+        "remote_read": "[]",
+        "otlp": "{}",
+        "runtime": "{}",
+    }
     path = os.path.join(folder, "all.yml")
     with open(path, "w", encoding="utf-8") as f:
-        f.write("".join(f"{k}: {v}\n" for k, v in sections.items()) + "route: {receiver: r}\nreceivers: [{name: r}]\n")
+        f.write(
+            "".join(f"{k}: {v}\n" for k, v in sections.items())
+            + "route: {receiver: r}\nreceivers: [{name: r}]\n"
+        )
     with open(os.path.join(folder, "web.yml"), "w", encoding="utf-8") as f:
         f.write("http_server_config:\n  http2: true\n")
-    code, out, log = run([TOCSIN, "--config.check", "--config.file=" + path, f"--web.config.file={folder}/web.yml",
-                          "--enable-feature=event-recorder", "--web.page-title=x"])
+    code, out, log = run(
+        [
+            TOCSIN,
+            "--config.check",
+            "--config.file=" + path,
+            f"--web.config.file={folder}/web.yml",
+            "--enable-feature=event-recorder",
+            "--web.page-title=x",
+        ]
+    )
     assert code == 0 and "Prometheus half: yes" in out, out + log
     _, out, said = run([TOCSINCTL, "check-config", path])
     assert "SUCCESS" in out
@@ -151,15 +232,24 @@ def test_what_has_no_effect_is_warned_of_with_its_line():
         times = name in ("tracing", "runtime")
         assert log.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + log
         assert said.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + said
-    assert 'file=' in log and "line=2" in log and "HTTP/2 is not served" in log, log
+    assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
-    code, _, err = run([TOCSIN, "--config.file=" + path, f"--storage.path={folder}/d", "--cluster.listen-address=",
-                        "--web.listen-address=vsock://:1"])
+    code, _, err = run(
+        [
+            TOCSIN,
+            "--config.file=" + path,
+            f"--storage.path={folder}/d",
+            "--cluster.listen-address=",
+            "--web.listen-address=vsock://:1",
+        ]
+    )
     assert code == 1 and "vsock" in err and "not available" in err, err
 
 
 def root_pages():
-    return [os.path.join(ROOT, f"{name}.md") for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG")]
+    return [
+        os.path.join(ROOT, f"{name}.md") for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG")
+    ]
 
 
 def test_the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not():
@@ -171,31 +261,61 @@ def test_the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_no
                 base = base if not re.match(r"/(api|-|metrics|federate|debug)", path) else ""
                 yield base + path
                 base = base or (path.rpartition("/")[0] if path.startswith("/api/v1/") else "")
-    both = Server("route: {receiver: r}\nreceivers: [{name: r}]\nstorage: {tsdb: {out_of_order_time_window: 1m}}\n",
-                  extra=[f"--storage.tsdb.path={scratch()}/d", "--web.enable-admin-api", "--web.enable-remote-write-receiver",
-                           "--web.enable-otlp-receiver", f"--ruler.path={scratch()}"])
+
+    both = Server(
+        "route: {receiver: r}\nreceivers: [{name: r}]\nstorage: {tsdb: {out_of_order_time_window: 1m}}\n",
+        extra=[
+            f"--storage.tsdb.path={scratch()}/d",
+            "--web.enable-admin-api",
+            "--web.enable-remote-write-receiver",
+            "--web.enable-otlp-receiver",
+            f"--ruler.path={scratch()}",
+        ],
+    )
 
     def status(path):
-        path = re.sub(r"\{id\}", "11111111-2222-4333-8444-555555555555", path).replace("{name}", "job")
+        path = re.sub(r"\{id\}", "11111111-2222-4333-8444-555555555555", path).replace(
+            "{name}", "job"
+        )
         answers = {call(both.port, method, path)[::2] for method in ("GET", "POST")}
-        return any(code not in (404, 405) or (code == 404 and b"page not found" not in body) for code, body in answers)
+        return any(
+            code not in (404, 405) or (code == 404 and b"page not found" not in body)
+            for code, body in answers
+        )
+
     rows = re.findall(r"^\| (`[A-Z].*?) \|", text_of(os.path.join(ROOT, "docs", "api.md")), re.M)
     there = [p for p in named(rows) if p != "/-/quit"]
     assert len(there) > 25 and "/api/v1/status/tsdb/blocks" in there, there
     missing = [p for p in there if not status(p)]
     assert not missing, f"said to be there: {missing}"
-    rows = re.findall(r"^\| (`/(?:api/v1|debug).*?) \|", text_of(os.path.join(ROOT, "docs", "compatibility.md")), re.M)
+    rows = re.findall(
+        r"^\| (`/(?:api/v1|debug).*?) \|",
+        text_of(os.path.join(ROOT, "docs", "compatibility.md")),
+        re.M,
+    )
     absent = list(named(rows))
     assert absent and not any(status(p) for p in absent), [p for p in absent if status(p)]
 
 
 def test_the_metrics_to_watch_are_exposed():
-    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
-                    "global: {external_labels: {server: a}}\n",
-                    cluster=f"127.0.0.1:{free_port()}", extra=["--cluster.settle-timeout=0s", f"--storage.tsdb.path={scratch()}/d",
-                                                               f"--objstore.config={{type: FILESYSTEM, config: {{directory: {scratch()}}}}}"])
-    exposed = set(re.findall(r"^# TYPE (\w+)", call(server.port, "GET", "/metrics")[2].decode(), re.M))
-    named = {m for path in pages() for m in re.findall(r"`((?:alertmanager|tocsin)_\w+)(?:\{.*?\})?`", text_of(path))}
+    server = Server(
+        "route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
+        "global: {external_labels: {server: a}}\n",
+        cluster=f"127.0.0.1:{free_port()}",
+        extra=[
+            "--cluster.settle-timeout=0s",
+            f"--storage.tsdb.path={scratch()}/d",
+            f"--objstore.config={{type: FILESYSTEM, config: {{directory: {scratch()}}}}}",
+        ],
+    )
+    exposed = set(
+        re.findall(r"^# TYPE (\w+)", call(server.port, "GET", "/metrics")[2].decode(), re.M)
+    )
+    named = {
+        m
+        for path in pages()
+        for m in re.findall(r"`((?:alertmanager|tocsin)_\w+)(?:\{.*?\})?`", text_of(path))
+    }
     assert len(named) > 10 and named <= exposed, named - exposed
 
 
@@ -207,19 +327,29 @@ def test_the_map_is_the_tree():
             number, name = line.split()
             if os.path.isdir(os.path.join(ROOT, "src", name)):
                 floors.setdefault(int(number), set()).add(name)
-    drawn = {int(n): set(names.split()) for n, names in re.findall(r"^\| (\d+) \| ([a-z ]+) \|", page, re.M)}
+    drawn = {
+        int(n): set(names.split())
+        for n, names in re.findall(r"^\| (\d+) \| ([a-z ]+) \|", page, re.M)
+    }
     assert drawn == floors, f"drawn {drawn}\nis {floors}"
-    sources = [os.path.join(folder, f) for folder, _, files in os.walk(os.path.join(ROOT, "src")) for f in files if f.endswith(".c")]
+    sources = [
+        os.path.join(folder, f)
+        for folder, _, files in os.walk(os.path.join(ROOT, "src"))
+        for f in files
+        if f.endswith(".c")
+    ]
     code = "".join(text_of(path) for path in sources)
     threads = set(re.findall(r'thread_start(?:_deep)?\([^;]*?"([a-z-]+)"', code))
-    table = page[page.index("## Threads"):page.index("## Files")]
+    table = page[page.index("## Threads") : page.index("## Files")]
     missing = [t for t in threads if not re.search(rf"\b{t}\b", table)]
     assert len(threads) >= 6 and not missing, missing
 
 
 def test_paths_that_pages_name_are_there():
     for path in pages() + root_pages():
-        for name in re.findall(r"`((?:src|tests|tools|docs|deploy|config|bench)/[\w./*<>\[\]-]+)`", text_of(path)):
+        for name in re.findall(
+            r"`((?:src|tests|tools|docs|deploy|config|bench)/[\w./*<>\[\]-]+)`", text_of(path)
+        ):
             pattern = re.sub(r"<\w+>|\[ch\]", "*", name)
             assert glob.glob(os.path.join(ROOT, pattern)) or name == "src/x/x.h", f"{path}: {name}"
 
@@ -228,7 +358,9 @@ def test_links_between_pages_lead_somewhere():
     for path in pages() + root_pages():
         for target in re.findall(r"\]\(([^)#\s]+)", text_of(path)):
             if not re.match(r"\w+:", target):
-                assert os.path.exists(os.path.join(os.path.dirname(path), target)), f"{path}: {target}"
+                assert os.path.exists(os.path.join(os.path.dirname(path), target)), (
+                    f"{path}: {target}"
+                )
 
 
 def test_every_flag_that_a_page_names_exists():
@@ -238,8 +370,12 @@ def test_every_flag_that_a_page_names_exists():
     for program in [[TOCSIN], [TOCSINCTL]] + [[TOCSIN, role] for role in roles]:
         code, text, _ = run(program + ["--help-long"], env={"HOME": "/nonexistent"})
         assert code == 0
-        known |= {name.replace("[no-]", "") for name in re.findall(r"--((?:\[no-\])?[a-z][\w.-]*)", text)}
-    for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):  # older names that are accepted and not shown
+        known |= {
+            name.replace("[no-]", "") for name in re.findall(r"--((?:\[no-\])?[a-z][\w.-]*)", text)
+        }
+    for path in glob.glob(
+        os.path.join(ROOT, "src", "thanos", "*_role.c")
+    ):  # older names that are accepted and not shown
         known |= set(re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.hidden = true', text_of(path)))
     assert "config.file" in known and "alertmanager.url" in known and len(known) > 80
     for path in pages():
@@ -251,8 +387,13 @@ def test_every_flag_that_a_page_names_exists():
 
 
 def test_the_demo_says_each_thing_once():
-    code, out, err = run(["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120)
-    assert code == 0 and "Success: the webhook received exactly one firing and one resolved notification." in out, out + err
+    code, out, err = run(
+        ["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120
+    )
+    assert (
+        code == 0
+        and "Success: the webhook received exactly one firing and one resolved notification." in out
+    ), out + err
 
 
 def test_both_programs_have_a_page_of_the_manual():
@@ -263,6 +404,8 @@ def test_both_programs_have_a_page_of_the_manual():
         for section in ("NAME", "SYNOPSIS", "DESCRIPTION", "OPTIONS"):
             assert f".SH {section}\n" in page, section
         if shutil.which("groff"):
-            code, shown, errors = run(["groff", "-man", "-Tutf8", "-ww", "-rLL=200n", "-"], stdin=page)
+            code, shown, errors = run(
+                ["groff", "-man", "-Tutf8", "-ww", "-rLL=200n", "-"], stdin=page
+            )
             assert code == 0 and errors == "", errors
-            assert "OPTIONS" in re.sub(".\b", "", shown) # bold is struck twice
+            assert "OPTIONS" in re.sub(".\b", "", shown)  # bold is struck twice

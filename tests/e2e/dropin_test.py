@@ -1,5 +1,6 @@
 """The image in place of prom/alertmanager and prom/prometheus, started as others start those: prometheus-operator 0.93 (and so
 kube-prometheus-stack), the charts alertmanager 1.42 and prometheus 29.27, compose files. Pods are those of statefulset_test."""
+
 import contextlib
 
 import pytest
@@ -15,34 +16,95 @@ EXEC_PROBE = 'if [ -x "$(command -v wget)" ]; then exec wget -q -O /dev/null htt
 SCRAPES = "global: {scrape_interval: 1s}\nscrape_configs: [{job_name: self, static_configs: [{targets: ['localhost:9090']}]}]\n"
 
 OPERATOR = Workload(
-    name="alertmanager-main", service="alertmanager-operated", replicas=3, user=(1000, 2000), volume="/alertmanager",
-    config="/etc/alertmanager/config_out/alertmanager.env.yaml", files={"/etc/alertmanager/web_config/web-config.yaml": ""},
-    argv=["/bin/alertmanager", "--config.file=/etc/alertmanager/config_out/alertmanager.env.yaml", "--storage.path=/alertmanager",
-          "--data.retention=120h", "--cluster.listen-address=[$(POD_IP)]:9094", "--web.listen-address=:9093",
-          "--web.external-url=http://main.default:9093", "--web.route-prefix=/", "--cluster.peer-name=$(POD_NAME)",
-          "--cluster.label=default/main", *(f"--cluster.peer=alertmanager-main-{i}.alertmanager-operated:9094" for i in range(3)),
-          "--cluster.reconnect-timeout=5m", "--web.config.file=/etc/alertmanager/web_config/web-config.yaml"])
+    name="alertmanager-main",
+    service="alertmanager-operated",
+    replicas=3,
+    user=(1000, 2000),
+    volume="/alertmanager",
+    config="/etc/alertmanager/config_out/alertmanager.env.yaml",
+    files={"/etc/alertmanager/web_config/web-config.yaml": ""},
+    argv=[
+        "/bin/alertmanager",
+        "--config.file=/etc/alertmanager/config_out/alertmanager.env.yaml",
+        "--storage.path=/alertmanager",
+        "--data.retention=120h",
+        "--cluster.listen-address=[$(POD_IP)]:9094",
+        "--web.listen-address=:9093",
+        "--web.external-url=http://main.default:9093",
+        "--web.route-prefix=/",
+        "--cluster.peer-name=$(POD_NAME)",
+        "--cluster.label=default/main",
+        *(f"--cluster.peer=alertmanager-main-{i}.alertmanager-operated:9094" for i in range(3)),
+        "--cluster.reconnect-timeout=5m",
+        "--web.config.file=/etc/alertmanager/web_config/web-config.yaml",
+    ],
+)
 CHART = Workload(
-    name="a-alertmanager", service="a-alertmanager-headless", replicas=3, volume="/alertmanager", probe="/",
+    name="a-alertmanager",
+    service="a-alertmanager-headless",
+    replicas=3,
+    volume="/alertmanager",
+    probe="/",
     config="/etc/alertmanager/alertmanager.yml",
-    argv=["/bin/alertmanager", "--storage.path=/alertmanager", "--config.file=/etc/alertmanager/alertmanager.yml",
-          "--cluster.advertise-address=[$(POD_IP)]:9094", "--cluster.listen-address=0.0.0.0:9094",
-          *(f"--cluster.peer=a-alertmanager-{i}.a-alertmanager-headless:9094" for i in range(3))])
-COMPOSE = Workload(  # names no address of its own, in a network without a default route (internal: true)
-    name="am", service="compose", replicas=3, volume="/alertmanager", fs_group=False, config="/etc/alertmanager/config.yml",
-    argv=["/bin/alertmanager", "--config.file=/etc/alertmanager/config.yml", "--storage.path=/alertmanager",
-          *(f"--cluster.peer=am-{i}.compose:9094" for i in range(3))])
+    argv=[
+        "/bin/alertmanager",
+        "--storage.path=/alertmanager",
+        "--config.file=/etc/alertmanager/alertmanager.yml",
+        "--cluster.advertise-address=[$(POD_IP)]:9094",
+        "--cluster.listen-address=0.0.0.0:9094",
+        *(f"--cluster.peer=a-alertmanager-{i}.a-alertmanager-headless:9094" for i in range(3)),
+    ],
+)
+COMPOSE = (
+    Workload(  # names no address of its own, in a network without a default route (internal: true)
+        name="am",
+        service="compose",
+        replicas=3,
+        volume="/alertmanager",
+        fs_group=False,
+        config="/etc/alertmanager/config.yml",
+        argv=[
+            "/bin/alertmanager",
+            "--config.file=/etc/alertmanager/config.yml",
+            "--storage.path=/alertmanager",
+            *(f"--cluster.peer=am-{i}.compose:9094" for i in range(3)),
+        ],
+    )
+)
 PROMETHEUS_OF_OPERATOR = Workload(
-    user=(1000, 2000), volume="/prometheus", port=9090,
-    files={"/etc/prometheus/config_out/prometheus.env.yaml": SCRAPES, "/etc/prometheus/web_config/web-config.yaml": ""},
-    argv=["/bin/prometheus", "--config.file=/etc/prometheus/config_out/prometheus.env.yaml", "--web.enable-lifecycle",
-          "--web.external-url=http://main.default:9090", "--web.route-prefix=/", "--storage.tsdb.retention.time=10d",
-          "--storage.tsdb.path=/prometheus", "--storage.tsdb.wal-compression", "--web.config.file=/etc/prometheus/web_config/web-config.yaml"])
+    user=(1000, 2000),
+    volume="/prometheus",
+    port=9090,
+    files={
+        "/etc/prometheus/config_out/prometheus.env.yaml": SCRAPES,
+        "/etc/prometheus/web_config/web-config.yaml": "",
+    },
+    argv=[
+        "/bin/prometheus",
+        "--config.file=/etc/prometheus/config_out/prometheus.env.yaml",
+        "--web.enable-lifecycle",
+        "--web.external-url=http://main.default:9090",
+        "--web.route-prefix=/",
+        "--storage.tsdb.retention.time=10d",
+        "--storage.tsdb.path=/prometheus",
+        "--storage.tsdb.wal-compression",
+        "--web.config.file=/etc/prometheus/web_config/web-config.yaml",
+    ],
+)
 PROMETHEUS_OF_CHART = Workload(
-    volume="/data", port=9090, files={"/etc/config/prometheus.yml": SCRAPES},
-    argv=["/bin/prometheus", "--storage.tsdb.retention.time=15d", "--config.file=/etc/config/prometheus.yml", "--storage.tsdb.path=/data",
-          "--web.console.libraries=/etc/prometheus/console_libraries", "--web.console.templates=/etc/prometheus/consoles",
-          "--web.enable-lifecycle"])
+    volume="/data",
+    port=9090,
+    files={"/etc/config/prometheus.yml": SCRAPES},
+    argv=[
+        "/bin/prometheus",
+        "--storage.tsdb.retention.time=15d",
+        "--config.file=/etc/config/prometheus.yml",
+        "--storage.tsdb.path=/data",
+        "--web.console.libraries=/etc/prometheus/console_libraries",
+        "--web.console.templates=/etc/prometheus/consoles",
+        "--web.enable-lifecycle",
+    ],
+)
 
 
 @contextlib.contextmanager
@@ -61,8 +123,17 @@ def fire(kube, *names):
         pod.ask("POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names])
     wait_for(f"{names} are heard", lambda: set(names) <= set(kube.heard()), 120)
     for pod in kube.pods:
-        wait_for(f"{pod.name} knows of it", lambda pod=pod: any(
-            s["step"] == "sent" and s["ok"] for s in pod.ask("GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}")[0]["steps"]), 120, 0.1)
+        wait_for(
+            f"{pod.name} knows of it",
+            lambda pod=pod: any(
+                s["step"] == "sent" and s["ok"]
+                for s in pod.ask("GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}")[0][
+                    "steps"
+                ]
+            ),
+            120,
+            0.1,
+        )
 
 
 def reload_all(kube, text, status):
@@ -76,7 +147,19 @@ def life_of_a_cluster(workload):
     with running(workload) as kube:
         kube.whole()
         fire(kube, "first")
-        kept = kube.pods[0].execute("amtool", "--alertmanager.url=http://localhost:9093", "silence", "add", "a=b", "-c", "x").strip()
+        kept = (
+            kube.pods[0]
+            .execute(
+                "amtool",
+                "--alertmanager.url=http://localhost:9093",
+                "silence",
+                "add",
+                "a=b",
+                "-c",
+                "x",
+            )
+            .strip()
+        )
         kube.pods[0].execute("sh", "-c", EXEC_PROBE % workload.port)
         reload_all(kube, "route: {receiver: nobody}\n", 500)
         reload_all(kube, kube.config + "- name: added\n", 200)
@@ -89,12 +172,16 @@ def life_of_a_cluster(workload):
         kube.whole()
         fire(kube, "first", "second")
         for pod in kube.pods:
-            wait_for("the silence stays", lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{kept}"), 120)
+            wait_for(
+                "the silence stays", lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{kept}"), 120
+            )
         for pod in kube.pods:
             pod.stop()
         assert kube.heard() == {"first": 1, "second": 1}, kube.heard()
         pod.start(read_only=True)  # no probe passes, so that an update goes no further
-        assert pod.process.p.wait(120) == 1 and "read-only file system" in pod.process.output(), pod.process.output()
+        assert pod.process.p.wait(120) == 1 and "read-only file system" in pod.process.output(), (
+            pod.process.output()
+        )
 
 
 def test_the_operators_pods():
@@ -113,7 +200,15 @@ def test_prometheus_of_the_operator_and_of_its_chart():
     for workload in (PROMETHEUS_OF_OPERATOR, PROMETHEUS_OF_CHART):
         with running(workload) as kube:
             pod = kube.pods[0]
-            wait_for("it scrapes", lambda: "=> 1 @" in pod.execute("promtool", "query", "instant", "http://localhost:9090", "up"), 120, 0.3)
+            wait_for(
+                "it scrapes",
+                lambda: (
+                    "=> 1 @"
+                    in pod.execute("promtool", "query", "instant", "http://localhost:9090", "up")
+                ),
+                120,
+                0.3,
+            )
             pod.ask("POST", "/-/reload")
             pod.stop()
 
@@ -122,9 +217,22 @@ def test_each_image_alone():
     for said, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"])[1].split()[2]
         assert f'image.version="{version}"' in said["LABEL"]
-        with running(Workload(json.loads(said["ENTRYPOINT"]) + json.loads(said["CMD"]), said["VOLUME"], port=port, fs_group=False)) as kube:
+        with running(
+            Workload(
+                json.loads(said["ENTRYPOINT"]) + json.loads(said["CMD"]),
+                said["VOLUME"],
+                port=port,
+                fs_group=False,
+            )
+        ) as kube:
             pod = kube.pods[0]
-            wait_for("healthy", lambda: pod.execute("wget", "--spider", "-q", f"localhost:{port}/-/healthy") == "", 60)
+            wait_for(
+                "healthy",
+                lambda: pod.execute("wget", "--spider", "-q", f"localhost:{port}/-/healthy") == "",
+                60,
+            )
             pod.execute("tocsinctl", "check", "healthy", f"--url=localhost:{port}")
             assert pod.execute("sh", "-c", "id -un | sed s/no/some/") == "somebody\n"
-            assert {"libc6", "busybox", "preact"} <= {c["name"] for c in json.loads(pod.execute("cat", "/sbom.cdx.json"))["components"]}
+            assert {"libc6", "busybox", "preact"} <= {
+                c["name"] for c in json.loads(pod.execute("cat", "/sbom.cdx.json"))["components"]
+            }

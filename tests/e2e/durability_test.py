@@ -1,5 +1,6 @@
 """What was acknowledged is there after the process was killed; what was sent is not sent again; a full disk is survived.
 The random kills are seeded; --long makes 200 of them."""
+
 import random
 import re
 
@@ -26,14 +27,15 @@ def active_names(port):
 
 # ---- kill -9 ----
 
+
 class Ledger:
     """What the server has acknowledged. A write in flight at the kill may be there or not."""
 
     def __init__(self):
         self.lock = threading.Lock()
-        self.silences = {}   # id -> (comment, end) or None once expired
-        self.doubtful = {}   # id -> the other state that it may be in
-        self.alerts = {}     # name -> annotation
+        self.silences = {}  # id -> (comment, end) or None once expired
+        self.doubtful = {}  # id -> the other state that it may be in
+        self.alerts = {}  # name -> annotation
         self.doubtful_alerts = {}
         self.number = 0
 
@@ -48,8 +50,12 @@ def write_until_it_breaks(port, ledger, seed):
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
 
     def ask(method, path, body=None):
-        connection.request(method, path, json.dumps(body) if body is not None else None,
-                           {"Content-Type": "application/json"} if body is not None else {})
+        connection.request(
+            method,
+            path,
+            json.dumps(body) if body is not None else None,
+            {"Content-Type": "application/json"} if body is not None else {},
+        )
         answer = connection.getresponse()
         return answer.status, answer.read()
 
@@ -80,8 +86,14 @@ def write_until_it_breaks(port, ledger, seed):
 
     def put_alerts():
         n = ledger.next()
-        batch = [alert(f"a{n}-{i}" if rng.random() < 0.7 else f"shared{i}-{seed}", annotations={"n": f"{n}"}, ends=FAR)
-                 for i in range(rng.randint(1, 5))]
+        batch = [
+            alert(
+                f"a{n}-{i}" if rng.random() < 0.7 else f"shared{i}-{seed}",
+                annotations={"n": f"{n}"},
+                ends=FAR,
+            )
+            for i in range(rng.randint(1, 5))
+        ]
         with ledger.lock:
             for a in batch:
                 ledger.doubtful_alerts[a["labels"]["alertname"]] = a["annotations"]["n"]
@@ -110,7 +122,11 @@ def settle_silences(ledger, port):
     for name, state in ledger.silences.items():
         allowed = [state] + ([ledger.doubtful[name]] if name in ledger.doubtful else [])
         s = found.get(name)
-        seen = None if s is not None and s["status"]["state"] == "expired" else s and (s["comment"], s["endsAt"])
+        seen = (
+            None
+            if s is not None and s["status"]["state"] == "expired"
+            else s and (s["comment"], s["endsAt"])
+        )
         assert s is not None, f"silence {name} {state} is lost"
         assert seen in allowed, f"silence {name}: {seen}, acknowledged {allowed}"
         ledger.silences[name] = seen
@@ -119,10 +135,15 @@ def settle_silences(ledger, port):
 
 
 def settle_alerts(ledger, port):
-    found = {a["labels"]["alertname"]: a["annotations"]["n"] for a in get_json(port, "/api/v2/alerts", timeout=60)}
+    found = {
+        a["labels"]["alertname"]: a["annotations"]["n"]
+        for a in get_json(port, "/api/v2/alerts", timeout=60)
+    }
     for name, n in ledger.alerts.items():
         allowed = [n] + ([ledger.doubtful_alerts[name]] if name in ledger.doubtful_alerts else [])
-        assert found.get(name) in allowed, f"alert {name}: {found.get(name)}, acknowledged {allowed}"
+        assert found.get(name) in allowed, (
+            f"alert {name}: {found.get(name)}, acknowledged {allowed}"
+        )
     ledger.alerts = found
     ledger.doubtful_alerts.clear()
     return len(found)
@@ -132,26 +153,39 @@ def test_what_was_acknowledged_survives_kill_9():
     rng, ledger, folder = random.Random(20), Ledger(), scratch()
     for kill in range(200 if LONG_RUN else 25):
         # A short maintenance interval makes some kills hit the folding of the journal.
-        server = Server(QUIET, storage=folder, extra=[f"--data.maintenance-interval={rng.choice(['60ms', '1h'])}"])
+        server = Server(
+            QUIET,
+            storage=folder,
+            extra=[f"--data.maintenance-interval={rng.choice(['60ms', '1h'])}"],
+        )
         settle_silences(ledger, server.port)
         settle_alerts(ledger, server.port)
-        writers = [threading.Thread(target=write_until_it_breaks, args=(server.port, ledger, f"{kill}-{i}"), daemon=True)
-                   for i in range(4)]
+        writers = [
+            threading.Thread(
+                target=write_until_it_breaks, args=(server.port, ledger, f"{kill}-{i}"), daemon=True
+            )
+            for i in range(4)
+        ]
         for w in writers:
             w.start()
         time.sleep(rng.uniform(0.02, 0.25))  # the random moment
         server.kill()
         for w in writers:
             w.join(20)
-        problems = [l for l in server.output().splitlines() if "level=ERROR" in l or "corrupt" in l.lower()]
+        problems = [
+            l for l in server.output().splitlines() if "level=ERROR" in l or "corrupt" in l.lower()
+        ]
         assert not problems, problems[:3]
     server = Server(QUIET, storage=folder)
     silences, alerts = settle_silences(ledger, server.port), settle_alerts(ledger, server.port)
-    assert silences > 100 and alerts > 100, f"the writers got nowhere: {silences} silences, {alerts} alerts"
+    assert silences > 100 and alerts > 100, (
+        f"the writers got nowhere: {silences} silences, {alerts} alerts"
+    )
     assert server.stop() == 0
 
 
 # ---- alerts and notifications across a restart ----
+
 
 def all_is_written(server):
     """What was sent is in the log: records are written in order, and a silence is acknowledged when its own is synced."""
@@ -162,7 +196,11 @@ def test_alerts_come_back_as_they_were():
     for end in (Process.stop, Process.kill):
         server = Server(QUIET)
         started = time.time() - 100
-        post_alerts(server.port, alert("Kept", {"a": "é\n\""}, {"text": "x" * 5000}, starts=started, ends=FAR), alert("Open"))
+        post_alerts(
+            server.port,
+            alert("Kept", {"a": 'é\n"'}, {"text": "x" * 5000}, starts=started, ends=FAR),
+            alert("Open"),
+        )
         before = sorted(get_json(server.port, "/api/v2/alerts"), key=lambda a: a["fingerprint"])
         end(server)
         again = Server(QUIET, storage=server.folder)
@@ -174,16 +212,37 @@ def test_alerts_come_back_as_they_were():
 def test_a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers():
     for end in (Process.stop, Process.kill):
         sink = Sink()
-        config = (GROUPED % sink.url + "- name: none\n").replace("group_interval: 1s", "group_interval: 1h").replace("'...'", "alertname")
-        server = Server(config.replace("receiver: hook", "receiver: none"), extra=["--log.level=debug"])
+        config = (
+            (GROUPED % sink.url + "- name: none\n")
+            .replace("group_interval: 1s", "group_interval: 1h")
+            .replace("'...'", "alertname")
+        )
+        server = Server(
+            config.replace("receiver: hook", "receiver: none"), extra=["--log.level=debug"]
+        )
         post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR))
         wait_for("it goes nowhere", lambda: "flushing" in server.output())
         all_is_written(server)
         end(server)
         server = Server(config, storage=server.folder)
-        wait_for("it is paged", lambda: samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] and sink.calls, 10)
+        wait_for(
+            "it is paged",
+            lambda: (
+                samples(server.port)['alertmanager_notifications_total{integration="webhook"}']
+                and sink.calls
+            ),
+            10,
+        )
         post_alerts(server.port, alert("Lost", {"n": "2"}, ends=FAR))
-        wait_for("and logged", lambda: samples(server.port)['alertmanager_notification_requests_total{integration="webhook"}'] == 1)
+        wait_for(
+            "and logged",
+            lambda: (
+                samples(server.port)[
+                    'alertmanager_notification_requests_total{integration="webhook"}'
+                ]
+                == 1
+            ),
+        )
         all_is_written(server)
         end(server)
         server = Server(config, storage=server.folder)
@@ -199,9 +258,19 @@ def test_a_resolution_while_the_process_was_dead_is_still_told():
         config = "global: {resolve_timeout: 2s}\n" + GROUPED % sink.url
         server = Server(config)
         soon = time.time() + 3
-        post_alerts(server.port, alert("ByItself", ends=soon), alert("Returns", ends=soon), alert("BySender", ends=FAR))
+        post_alerts(
+            server.port,
+            alert("ByItself", ends=soon),
+            alert("Returns", ends=soon),
+            alert("BySender", ends=FAR),
+        )
         wait_for("three firing calls", lambda: len(sink.calls) == 3)
-        wait_for("all are logged", lambda: samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 3)
+        wait_for(
+            "all are logged",
+            lambda: (
+                samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 3
+            ),
+        )
         all_is_written(server)
         end(server)
         time.sleep(max(0.0, soon - time.time()) + 0.2)  # two of them run out while nobody listens
@@ -210,8 +279,13 @@ def test_a_resolution_while_the_process_was_dead_is_still_told():
         post_alerts(again.port, alert("BySender", ends=time.time() - 1), alert("Returns", ends=FAR))
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
         told = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
-        assert told == [("firing", "ByItself"), ("firing", "BySender"), ("firing", "Returns"), ("resolved", "ByItself"),
-                        ("resolved", "BySender")], told
+        assert told == [
+            ("firing", "ByItself"),
+            ("firing", "BySender"),
+            ("firing", "Returns"),
+            ("resolved", "ByItself"),
+            ("resolved", "BySender"),
+        ], told
         again.kill()
 
 
@@ -220,22 +294,35 @@ def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
     server = Server(GROUPED % sink.url)
     batch = [alert(f"A{i}", {"instance": f"i{i}"}) for i in range(1000)]
     for i in range(0, 1000, 100):
-        post_alerts(server.port, *batch[i:i + 100])
+        post_alerts(server.port, *batch[i : i + 100])
     wait_for("a thousand calls", lambda: len(sink.calls) == 1000, 60)
-    wait_for("all are logged", lambda: samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 1000)
+    wait_for(
+        "all are logged",
+        lambda: (
+            samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 1000
+        ),
+    )
     all_is_written(server)
     server.kill()
     time.sleep(1)
     again = Server(GROUPED % sink.url, storage=server.folder)
     resolved = {17, 500, 999}
     for i in range(0, 1000, 100):
-        post_alerts(again.port, *[alert(f"A{n}", {"instance": f"i{n}"}, ends=time.time() - 1 if n in resolved else None)
-                                  for n in range(i, i + 100)])
+        post_alerts(
+            again.port,
+            *[
+                alert(
+                    f"A{n}", {"instance": f"i{n}"}, ends=time.time() - 1 if n in resolved else None
+                )
+                for n in range(i, i + 100)
+            ],
+        )
     post_alerts(again.port, alert("New", {"instance": "new"}))
     expected = sorted([("resolved", f"A{n}") for n in resolved] + [("firing", "New")])
 
     def told():
         return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies()[1000:])
+
     wait_for("what changed", lambda: len(told()) >= len(expected), 30)
     # Two more intervals of every group have to pass without a word: the marker's group is told in its third.
     post_alerts(again.port, alert("Marker", {"instance": "m"}))
@@ -246,6 +333,7 @@ def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
 
 
 # ---- the peers' directories ----
+
 
 def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
     sink = Sink()
@@ -263,7 +351,11 @@ def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
         assert names == list(expected), names
 
     def comments(server):
-        return sorted((s["id"], s["comment"], s["status"]["state"]) for s in get_json(server.port, "/api/v2/silences"))
+        return sorted(
+            (s["id"], s["comment"], s["status"]["state"])
+            for s in get_json(server.port, "/api/v2/silences")
+        )
+
     ids = {silence_of(peer.port, "by-the-peer"): "by-the-peer"}
     gone = silence_of(peer.port, "expired")
     assert call(peer.port, "DELETE", "/api/v2/silence/" + gone)[0] == 200
@@ -271,14 +363,23 @@ def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
     told("First")
     assert peer.stop() == 0
     ours = Server(config, storage=peer.folder)
-    assert comments(ours) == sorted([(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]), comments(ours)
+    assert comments(ours) == sorted(
+        [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
+    ), comments(ours)
     ids[silence_of(ours.port, "by-tocsin")] = "by-tocsin"
     post_alerts(ours.port, alert("First"), alert("Second"))
     told("First", "Second")  # the first one is in the log that the peer wrote
-    wait_for("the second is logged", lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1)
+    wait_for(
+        "the second is logged",
+        lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1,
+    )
     assert ours.stop() == 0
-    back = Server(config, storage=peer.folder, binary="prometheus-alertmanager", name="alertmanager")
-    assert comments(back) == sorted([(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]), comments(back)
+    back = Server(
+        config, storage=peer.folder, binary="prometheus-alertmanager", name="alertmanager"
+    )
+    assert comments(back) == sorted(
+        [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
+    ), comments(back)
     post_alerts(back.port, alert("First"), alert("Second"), alert("Third"))
     told("First", "Second", "Third")
     assert back.stop() == 0
@@ -288,22 +389,35 @@ def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
 
 # ---- a full disk ----
 
+
 def test_a_full_disk_is_said_and_survived():
     with Tmpfs("2m") as disk:
         sink = Sink()
-        server = Server(GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"])
-        kept = [post_silence(server.port, silence({"n": "kept"}, comment=f"kept{i}", ends=FAR)) for i in range(5)]
+        server = Server(
+            GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
+        )
+        kept = [
+            post_silence(server.port, silence({"n": "kept"}, comment=f"kept{i}", ends=FAR))
+            for i in range(5)
+        ]
         disk.fill()
 
         def refusal():
-            status, _, body = call(server.port, "POST", "/api/v2/silences",
-                                   silence({"n": "lost"}, comment="c" * 2000, ends=FAR))
+            status, _, body = call(
+                server.port,
+                "POST",
+                "/api/v2/silences",
+                silence({"n": "lost"}, comment="c" * 2000, ends=FAR),
+            )
             if status == 200:
                 kept.append(json.loads(body)["silenceID"])  # room was left in a block: it must hold
             return status >= 500 and body
+
         body = wait_for("a silence is refused", refusal)
         assert b"no space left on device" in body.lower(), body
-        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), "a refused silence is in force"
+        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
+            "a refused silence is in force"
+        )
         assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0])[0] in (200, 500)
         not_ready = call(server.port, "GET", "/-/ready")
         assert not_ready[0] == 503 and b"no space left" in not_ready[2], not_ready
@@ -311,17 +425,30 @@ def test_a_full_disk_is_said_and_survived():
         wait_for("notifications go on", lambda: sink.calls)
         assert call(server.port, "GET", "/-/healthy")[0] == 200
         wait_for("the metric", lambda: samples(server.port)["tocsin_journal_failures_total"] > 0)
-        assert re.search(r"level=(ERROR|WARN) .*no space left on device", server.output()), server.output()[-1500:]
+        assert re.search(r"level=(ERROR|WARN) .*no space left on device", server.output()), (
+            server.output()[-1500:]
+        )
         failed = samples(server.port)["alertmanager_silences_maintenance_errors_total"]
-        wait_for("failed maintenance is counted",
-                 lambda: samples(server.port)["alertmanager_silences_maintenance_errors_total"] > max(failed, 0))
+        wait_for(
+            "failed maintenance is counted",
+            lambda: (
+                samples(server.port)["alertmanager_silences_maintenance_errors_total"]
+                > max(failed, 0)
+            ),
+        )
         lines = len(server.output().splitlines())
         assert lines < 60, f"{lines} lines of log for a full disk"
         disk.empty()
 
         def accepted():
-            status, _, body = call(server.port, "POST", "/api/v2/silences", silence({"n": "after"}, comment="after", ends=FAR))
+            status, _, body = call(
+                server.port,
+                "POST",
+                "/api/v2/silences",
+                silence({"n": "after"}, comment="after", ends=FAR),
+            )
             return status == 200 and json.loads(body)["silenceID"]
+
         kept.append(wait_for("a silence is accepted again", accepted))
         wait_for("it is ready again", lambda: call(server.port, "GET", "/-/ready")[0] == 200)
         server.kill()

@@ -1,4 +1,5 @@
 """The event recorder: what happens to alerts goes to a file that may be moved away, to a webhook that fails at first, and to standard output."""
+
 import ctypes
 
 from harness import *
@@ -12,7 +13,15 @@ event_recorder:
   webhook_outputs: [{url: "%(hook)s", batch: true, retry_backoff: 50ms}]
   stdout_outputs: [{}]
 """
-KINDS = {"alertmanagerStartupEvent", "silenceCreated", "alertCreated", "alertGrouped", "silenceMutedAlert", "inhibitionMutedAlert", "notification"}
+KINDS = {
+    "alertmanagerStartupEvent",
+    "silenceCreated",
+    "alertCreated",
+    "alertGrouped",
+    "silenceMutedAlert",
+    "inhibitionMutedAlert",
+    "notification",
+}
 
 
 def read_events(path):
@@ -26,19 +35,26 @@ def kind_of(event):
 
 def test_what_happens_is_recorded_everywhere():
     pager, hook = Sink(), Sink(answer=lambda n, path, body: 500 if n == 0 else 200)
-    s = Server(CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"])
+    s = Server(
+        CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"]
+    )
     file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
     post_silence(s.port, silence({"alertname": "Silenced"}))
     post_alerts(s.port, *[alert(name) for name in ("Told", "Silenced", "Source", "Target")])
     wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)})
     told = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"]["notification"]
     assert {a["details"]["name"] for a in told["alerts"]} == {"Told", "Source"}, told
-    assert len(told["mutedAlerts"]) == 2 and told["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION", told
+    assert len(told["mutedAlerts"]) == 2 and told["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION", (
+        told
+    )
     assert told["groupInfo"]["receiverName"] == "pager" and told["repeatInterval"] == "14400s", told
     os.rename(file, file + ".1")
     post_alerts(s.port, alert("Later"))
     wait_for("a file of that name again", lambda: "Later" in str(read_events(file)))
-    wait_for("every kind at the webhook", lambda: KINDS <= {kind_of(e) for batch in hook.bodies()[1:] for e in batch})
+    wait_for(
+        "every kind at the webhook",
+        lambda: KINDS <= {kind_of(e) for batch in hook.bodies()[1:] for e in batch},
+    )
     s.stop()
     assert kind_of(read_events(file)[-1]) == "alertmanagerShutdownEvent"
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
@@ -48,7 +64,9 @@ def test_metrics_name_a_webhook_without_its_secrets():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
-    named = wait_for("the first event", lambda: [name for name in samples(s.port) if "webhook:" in name])
+    named = wait_for(
+        "the first event", lambda: [name for name in samples(s.port) if "webhook:" in name]
+    )
     assert all(f'"webhook:{hook.url}in"' in name for name in named), named
 
 
@@ -56,15 +74,24 @@ class Kafka:
     """A broker and a reader of one topic, both of librdkafka."""
 
     class Message(ctypes.Structure):
-        _fields_ = [("err", ctypes.c_int), ("topic", ctypes.c_void_p), ("partition", ctypes.c_int32), ("payload", ctypes.c_void_p),
-                    ("len", ctypes.c_size_t), ("key", ctypes.c_void_p), ("key_len", ctypes.c_size_t)]
+        _fields_ = [
+            ("err", ctypes.c_int),
+            ("topic", ctypes.c_void_p),
+            ("partition", ctypes.c_int32),
+            ("payload", ctypes.c_void_p),
+            ("len", ctypes.c_size_t),
+            ("key", ctypes.c_void_p),
+            ("key_len", ctypes.c_size_t),
+        ]
 
     def __init__(self, topic):
         self.rd = rd = ctypes.CDLL("librdkafka.so.1")
         for name in ("conf_new", "new", "mock_cluster_new", "mock_cluster_bootstraps", "topic_new"):
             getattr(rd, "rd_kafka_" + name).restype = ctypes.c_void_p
         rd.rd_kafka_consume.restype = ctypes.POINTER(self.Message)
-        maker = ctypes.c_void_p(rd.rd_kafka_new(0, ctypes.c_void_p(rd.rd_kafka_conf_new()), None, 0))
+        maker = ctypes.c_void_p(
+            rd.rd_kafka_new(0, ctypes.c_void_p(rd.rd_kafka_conf_new()), None, 0)
+        )
         cluster = ctypes.c_void_p(rd.rd_kafka_mock_cluster_new(maker, 1))
         self.brokers = ctypes.string_at(rd.rd_kafka_mock_cluster_bootstraps(cluster)).decode()
         rd.rd_kafka_mock_topic_create(cluster, topic.encode(), 1, 1)
@@ -79,18 +106,25 @@ class Kafka:
         m = self.rd.rd_kafka_consume(self.topic, 0, 1000)
         if not m or m.contents.err:
             return None
-        got = ctypes.string_at(m.contents.key, m.contents.key_len), ctypes.string_at(m.contents.payload, m.contents.len)
+        got = (
+            ctypes.string_at(m.contents.key, m.contents.key_len),
+            ctypes.string_at(m.contents.payload, m.contents.len),
+        )
         self.rd.rd_kafka_message_destroy(m)
         return got
 
 
 def test_kafka_is_told():
     kafka = Kafka("alerts")
-    s = Server("""
+    s = Server(
+        """
 route: {receiver: nobody}
 receivers: [{name: nobody}]
 event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: gzip}]}
-""" % kafka.brokers, extra=["--enable-feature=event-recorder"])
+"""
+        % kafka.brokers,
+        extra=["--enable-feature=event-recorder"],
+    )
     post_alerts(s.port, alert("Told"))
     told = []
 

@@ -1,4 +1,5 @@
 """Lines of the table of failures in docs/operate.md that no other test holds."""
+
 import shutil
 
 import pytest
@@ -31,7 +32,9 @@ def test_a_group_wait_goes_on_after_kill_9():
     again = Server(GROUPED % ("6s", sink.url), storage=server.folder)
     wait_for("it is told", lambda: sink.calls, 10)
     took = time.time() - fired
-    assert 5.5 < took < 9.9, f"told after {took:.1f} s: due after 6, and after 10 if it had begun anew"
+    assert 5.5 < took < 9.9, (
+        f"told after {took:.1f} s: due after 6, and after 10 if it had begun anew"
+    )
     again.kill()
 
 
@@ -46,7 +49,8 @@ def test_a_sender_that_died_lets_its_alerts_resolve():
 
 def test_a_name_that_does_not_resolve_delays_nobody_else():
     sink = Sink()
-    server = Server("""
+    server = Server(
+        """
 route:
   receiver: good
   group_wait: 0s
@@ -54,10 +58,19 @@ route:
 receivers:
 - {name: good, webhook_configs: [{url: "%s"}]}
 - {name: nowhere, webhook_configs: [{url: "http://no.such.host.invalid/"}]}
-""" % sink.url)
+"""
+        % sink.url
+    )
     post_alerts(server.port, alert("Lost", {"to": "nowhere"}))
-    wait_for("it is tried again", lambda: samples(server.port).get(
-        'alertmanager_notification_requests_failed_total{integration="webhook"}', 0) >= 2)
+    wait_for(
+        "it is tried again",
+        lambda: (
+            samples(server.port).get(
+                'alertmanager_notification_requests_failed_total{integration="webhook"}', 0
+            )
+            >= 2
+        ),
+    )
     post_alerts(server.port, alert("Heard"))
     wait_for("the other receiver hears at once", lambda: sink.calls, 3)
     server.kill()
@@ -95,7 +108,9 @@ def test_who_comes_back_hears_what_ended_long_ago():
 def test_with_different_configurations_each_notifies():
     c = Cluster("tocsin", "tocsin")
     c.nodes[1].kill()
-    c.config = c.config.replace("receiver: hook", "receiver: other").replace("name: hook", "name: other")
+    c.config = c.config.replace("receiver: hook", "receiver: other").replace(
+        "name: hook", "name: other"
+    )
     c.nodes[1].restart()
     c.wait_whole()
     hashes = {samples(n.port)["alertmanager_config_hash"] for n in c.nodes}
@@ -106,8 +121,15 @@ def test_with_different_configurations_each_notifies():
 
 def test_a_folder_has_one_process():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
-    code, _, err = run([TOCSIN, f"--config.file={server.config_path}", f"--storage.path={server.storage}",
-                        f"--web.listen-address=127.0.0.1:{free_port()}", "--cluster.listen-address="])
+    code, _, err = run(
+        [
+            TOCSIN,
+            f"--config.file={server.config_path}",
+            f"--storage.path={server.storage}",
+            f"--web.listen-address=127.0.0.1:{free_port()}",
+            "--cluster.listen-address=",
+        ]
+    )
     assert code == 1 and f"is in use by process {server.pid} on " in err, (code, err)
     server.kill()
     assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.folder).stop() == 0
@@ -116,8 +138,15 @@ def test_a_folder_has_one_process():
 def test_a_folder_that_cannot_be_written_ends_the_start_in_one_line():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
     assert server.stop() == 0
-    code, _, err = run([TOCSIN, f"--config.file={server.config_path}", f"--storage.path={server.config_path}",
-                        f"--web.listen-address=127.0.0.1:{free_port()}", "--cluster.listen-address="])
+    code, _, err = run(
+        [
+            TOCSIN,
+            f"--config.file={server.config_path}",
+            f"--storage.path={server.config_path}",
+            f"--web.listen-address=127.0.0.1:{free_port()}",
+            "--cluster.listen-address=",
+        ]
+    )
     errors = [l for l in err.splitlines() if "level=ERROR" in l]
     assert code == 1 and len(errors) == 1 and "cannot be written" in errors[0], (code, err)
 
@@ -156,7 +185,11 @@ def test_a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
     node.restart()
     c.wait_whole()
     for n in c.nodes:
-        wait_for(f"{n.name} has it as it was", lambda n=n: get_json(n.port, "/api/v2/silences")[0]["matchers"][0]["value"] == "quiet", 10)
+        wait_for(
+            f"{n.name} has it as it was",
+            lambda n=n: get_json(n.port, "/api/v2/silences")[0]["matchers"][0]["value"] == "quiet",
+            10,
+        )
     assert "A snapshot is not as tocsin wrote it" in node.output()
 
 
@@ -166,17 +199,32 @@ def test_who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
         assert node.stop() == 0
     clock.skew(-40)
     node.restart(env=clock.env)
-    wait_for("it knows the time", lambda: 39 < samples(node.port)["tocsin_clock_off_seconds"] < 41, 20, 0.1)
+    wait_for(
+        "it knows the time",
+        lambda: 39 < samples(node.port)["tocsin_clock_off_seconds"] < 41,
+        20,
+        0.1,
+    )
     assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
 
 
 def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
     with Tmpfs("2m") as disk:
+
         def start():
-            return Server("rule_files: []\n" + GROUPED % ("0s", "http://127.0.0.1:1"), extra=[f"--storage.tsdb.path={scratch()}", f"--ruler.path={disk.path}"])
+            return Server(
+                "rule_files: []\n" + GROUPED % ("0s", "http://127.0.0.1:1"),
+                extra=[f"--storage.tsdb.path={scratch()}", f"--ruler.path={disk.path}"],
+            )
 
         def post(name):
-            return call(server.port, "POST", "/config/v1/rules/ns", f"name: {name}\nrules: [{{record: r, expr: vector(1)}}]")
+            return call(
+                server.port,
+                "POST",
+                "/config/v1/rules/ns",
+                f"name: {name}\nrules: [{{record: r, expr: vector(1)}}]",
+            )
+
         server = start()
         assert post("kept")[0] == 202
         disk.fill()
@@ -184,7 +232,9 @@ def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_st
         assert status == 500 and b"in force, but not on this replica's disk" in body, (status, body)
         assert server.stop() == 0
         server = start()
-        assert [g["name"] for g in get_json(server.port, "/api/v1/rules")["data"]["groups"]] == ["kept"]
+        assert [g["name"] for g in get_json(server.port, "/api/v1/rules")["data"]["groups"]] == [
+            "kept"
+        ]
         assert server.stop() == 0
 
 
@@ -198,4 +248,7 @@ def test_who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
     node.restart(env=clock.env)
     c.wait_whole(2)
     off = [round(samples(n.port)["tocsin_clock_off_seconds"]) for n in (c.nodes[0], node)]
-    assert off == [0, 40] and "agrees with that of most replicas again" not in node.output(), (off, node.output())
+    assert off == [0, 40] and "agrees with that of most replicas again" not in node.output(), (
+        off,
+        node.output(),
+    )

@@ -1,6 +1,7 @@
 """However a client phrases a request, every endpoint of both halves understands it as Go's servers do: a table of phrasings times a table
 of endpoints. Where a peer is installed it is asked the same, and must answer with a status of the same kind; newer ones than Debian's
 are found in the folder $TOCSIN_PEERS."""
+
 import contextlib
 import gzip
 import urllib.parse
@@ -10,12 +11,37 @@ from harness import *
 PREFIX = "/ops"
 FORM = {"query": "vector(1)", "start": "1", "end": "2", "step": "1", "match[]": "up"}
 QUERY = urllib.parse.urlencode(FORM)
-ALERTS = [("GET", "/api/v2/alerts"), ("GET", "/api/v2/alerts/groups"), ("GET", "/api/v2/silences"), ("GET", "/api/v2/receivers"),
-          ("GET", "/api/v2/status"), ("GET", "/-/healthy"), ("GET", "/-/ready"), ("GET", "/metrics"), ("POST", "/-/reload")]
-METRICS = [("GET", "/api/v1/query"), ("POST", "/api/v1/query"), ("GET", "/api/v1/query_range"), ("POST", "/api/v1/series"),
-           ("GET", "/api/v1/labels"), ("GET", "/api/v1/label/job/values"), ("GET", "/api/v1/status/buildinfo"), ("GET", "/-/healthy"),
-           ("GET", "/metrics"), ("GET", "/federate"), ("PUT", "/api/v1/admin/tsdb/delete_series"), ("POST", "/-/reload")]
-PARTS = "".join(f'--c\r\nContent-Disposition: form-data; name="{k}"\r\n\r\n{v}\r\n' for k, v in FORM.items()) + "--c--\r\n"
+ALERTS = [
+    ("GET", "/api/v2/alerts"),
+    ("GET", "/api/v2/alerts/groups"),
+    ("GET", "/api/v2/silences"),
+    ("GET", "/api/v2/receivers"),
+    ("GET", "/api/v2/status"),
+    ("GET", "/-/healthy"),
+    ("GET", "/-/ready"),
+    ("GET", "/metrics"),
+    ("POST", "/-/reload"),
+]
+METRICS = [
+    ("GET", "/api/v1/query"),
+    ("POST", "/api/v1/query"),
+    ("GET", "/api/v1/query_range"),
+    ("POST", "/api/v1/series"),
+    ("GET", "/api/v1/labels"),
+    ("GET", "/api/v1/label/job/values"),
+    ("GET", "/api/v1/status/buildinfo"),
+    ("GET", "/-/healthy"),
+    ("GET", "/metrics"),
+    ("GET", "/federate"),
+    ("PUT", "/api/v1/admin/tsdb/delete_series"),
+    ("POST", "/-/reload"),
+]
+PARTS = (
+    "".join(
+        f'--c\r\nContent-Disposition: form-data; name="{k}"\r\n\r\n{v}\r\n' for k, v in FORM.items()
+    )
+    + "--c--\r\n"
+)
 
 # name -> (target of a path, headers, body, what comes: "same" as for the plain request, or "lead", to the plain one)
 PHRASINGS = {
@@ -26,11 +52,19 @@ PHRASINGS = {
     "an escaped letter": (lambda p: p[:-1] + f"%{ord(p[-1]):02X}?" + QUERY, {}, None, "same"),
     "any Accept": (lambda p: p + "?" + QUERY, {"Accept": "text/html, */*;q=0.1"}, None, "same"),
     "gzip": (lambda p: p + "?" + QUERY, {"Accept-Encoding": "gzip"}, None, "same"),
-    "a long head": (lambda p: p + "?" + QUERY, {"Cookie": "session=" + "c" * 200_000}, None, "same"),
+    "a long head": (
+        lambda p: p + "?" + QUERY,
+        {"Cookie": "session=" + "c" * 200_000},
+        None,
+        "same",
+    ),
 }
 FORMS = {
     "urlencoded": ({"Content-Type": "application/x-www-form-urlencoded"}, QUERY),
-    "another letter case": ({"Content-Type": "Application/X-WWW-Form-Urlencoded; charset=UTF-8"}, QUERY),
+    "another letter case": (
+        {"Content-Type": "Application/X-WWW-Form-Urlencoded; charset=UTF-8"},
+        QUERY,
+    ),
     "multipart": ({"Content-Type": "multipart/form-data; boundary=c"}, PARTS),
 }
 
@@ -102,13 +136,26 @@ URL = f"--web.external-url=http://127.0.0.1{PREFIX}"
 def test_the_alert_half_understands_every_phrasing():
     config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
     server = server_of(config, [URL])
-    peer = peer_of("alertmanager", "prometheus-alertmanager",
-                   [f"--web.listen-address=127.0.0.1:{free_port()}", URL, "--config.file=" + write_config(config),
-                    "--storage.path=" + scratch(), "--cluster.listen-address="])
+    peer = peer_of(
+        "alertmanager",
+        "prometheus-alertmanager",
+        [
+            f"--web.listen-address=127.0.0.1:{free_port()}",
+            URL,
+            "--config.file=" + write_config(config),
+            "--storage.path=" + scratch(),
+            "--cluster.listen-address=",
+        ],
+    )
     check_phrasings(server, ALERTS, peer)
     post = {"Content-Type": "application/json"}
-    for method, headers, body, status in (("post", post, "[]", 200), ("POST", {**post, "Accept": "text/plain"}, "[]", 200),
-                                          ("POST", post, "[]\0", 200), ("POST", {}, None, 422), ("POST", {"Content-Type": "text/plain"}, "[]", 415)):
+    for method, headers, body, status in (
+        ("post", post, "[]", 200),
+        ("POST", {**post, "Accept": "text/plain"}, "[]", 200),
+        ("POST", post, "[]\0", 200),
+        ("POST", {}, None, 422),
+        ("POST", {"Content-Type": "text/plain"}, "[]", 415),
+    ):
         got = ask(server.port, method, PREFIX + "/api/v2/alerts", headers, body)
         assert got[0] == status, (method, headers, body, got)
 
@@ -116,8 +163,16 @@ def test_the_alert_half_understands_every_phrasing():
 def test_the_prometheus_half_understands_every_phrasing_and_form():
     flags = [URL, "--web.enable-lifecycle", "--web.enable-admin-api"]
     server = server_of("global: {}\n", [*flags, "--storage.tsdb.path=" + scratch()])
-    peer = peer_of("prometheus", "prometheus", [f"--web.listen-address=127.0.0.1:{free_port()}", *flags,
-                                                "--config.file=" + write_config("global: {}\n"), "--storage.tsdb.path=" + scratch()])
+    peer = peer_of(
+        "prometheus",
+        "prometheus",
+        [
+            f"--web.listen-address=127.0.0.1:{free_port()}",
+            *flags,
+            "--config.file=" + write_config("global: {}\n"),
+            "--storage.tsdb.path=" + scratch(),
+        ],
+    )
     check_phrasings(server, METRICS, peer)
     for name, (headers, body) in FORMS.items():
         for method, path in METRICS:
@@ -129,42 +184,89 @@ def test_the_prometheus_half_understands_every_phrasing_and_form():
 def test_the_alert_half_lets_pages_of_other_sites_read():
     """As github.com/rs/cors with its defaults: reading and posting; anything else only to who asks from here."""
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    for method, headers, allowed in (("GET", {}, True), ("OPTIONS", {}, True), ("DELETE", {}, False),
-                                     ("OPTIONS", {"Access-Control-Request-Method": "POST"}, True),
-                                     ("OPTIONS", {"Access-Control-Request-Method": "DELETE"}, False), ("GET", {"Origin": ""}, False),
-                                     ("OPTIONS", {"Access-Control-Request-Method": "GET", "Access-Control-Request-Headers": "origin"}, False)):
-        got = call(server.port, method, "/api/v2/alerts", headers={"Origin": "http://other.example", **headers})[1]
-        assert got.get("access-control-allow-origin") == ("*" if allowed else None), (method, headers, got)
+    for method, headers, allowed in (
+        ("GET", {}, True),
+        ("OPTIONS", {}, True),
+        ("DELETE", {}, False),
+        ("OPTIONS", {"Access-Control-Request-Method": "POST"}, True),
+        ("OPTIONS", {"Access-Control-Request-Method": "DELETE"}, False),
+        ("GET", {"Origin": ""}, False),
+        (
+            "OPTIONS",
+            {"Access-Control-Request-Method": "GET", "Access-Control-Request-Headers": "origin"},
+            False,
+        ),
+    ):
+        got = call(
+            server.port,
+            method,
+            "/api/v2/alerts",
+            headers={"Origin": "http://other.example", **headers},
+        )[1]
+        assert got.get("access-control-allow-origin") == ("*" if allowed else None), (
+            method,
+            headers,
+            got,
+        )
 
 
 def test_the_prometheus_half_lets_them_read_what_upstream_does():
     server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch()])
-    for method, path, allowed in (("GET", "labels", True), ("OPTIONS", "read", True), ("GET", "notifications", True), ("POST", "read", False),
-                                  ("POST", "write", False), ("PUT", "labels", False), ("GET", "nothing", False)):
-        got = call(server.port, method, "/api/v1/" + path, headers={"Origin": "http://other.example"})[1]
+    for method, path, allowed in (
+        ("GET", "labels", True),
+        ("OPTIONS", "read", True),
+        ("GET", "notifications", True),
+        ("POST", "read", False),
+        ("POST", "write", False),
+        ("PUT", "labels", False),
+        ("GET", "nothing", False),
+    ):
+        got = call(
+            server.port, method, "/api/v1/" + path, headers={"Origin": "http://other.example"}
+        )[1]
         assert ("access-control-allow-origin" in got) == allowed, (method, path, got)
 
 
 def test_odd_heads_are_read_as_go_reads_them():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    for target, more, status, location in (("http:/-/healthy", "", 200, None), ("http://h:x/-/healthy", "", 400, None), ("//%zz", "", 400, None),
-                                           ("/-/healthy%00", "", 404, None), ("//\\other.example/%41", "", 307, "/%5Cother.example/%41"),
-                                           ("/api/v2/status", "Accept: text/html\r\nAccept: */*\r\n", 200, None)):
+    for target, more, status, location in (
+        ("http:/-/healthy", "", 200, None),
+        ("http://h:x/-/healthy", "", 400, None),
+        ("//%zz", "", 400, None),
+        ("/-/healthy%00", "", 404, None),
+        ("//\\other.example/%41", "", 307, "/%5Cother.example/%41"),
+        ("/api/v2/status", "Accept: text/html\r\nAccept: */*\r\n", 200, None),
+    ):
         with socket.create_connection(("127.0.0.1", server.port), timeout=20) as s:
             s.sendall(f"GET {target} HTTP/1.1\r\nHost: h\r\n{more}\r\n".encode())
             got = http.client.HTTPResponse(s)
             got.begin()
-            assert (got.status, got.headers["Location"]) == (status, location), (target, got.status, got.headers["Location"])
+            assert (got.status, got.headers["Location"]) == (status, location), (
+                target,
+                got.status,
+                got.headers["Location"],
+            )
 
 
 def test_a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    bystanders = [http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)]
-    for target, headers in (("?" + "q" * 50_000, {}), ("", {"X-Long": "h" * 50_000}), ("", {"Cookie": "c=" + "c" * 20_000}),
-                            ("", {"Cookie": "; ".join(["c=" + "c" * 30] * 400)})):
+    bystanders = [
+        http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)
+    ]
+    for target, headers in (
+        ("?" + "q" * 50_000, {}),
+        ("", {"X-Long": "h" * 50_000}),
+        ("", {"Cookie": "c=" + "c" * 20_000}),
+        ("", {"Cookie": "; ".join(["c=" + "c" * 30] * 400)}),
+    ):
         kept = http.client.HTTPConnection("127.0.0.1", server.port, timeout=20)
         for connection in bystanders + [kept]:
-            connection.request("POST", "/api/v2/alerts", "[" + " " * 20_000 + "]", {"Content-Type": "application/json"})
+            connection.request(
+                "POST",
+                "/api/v2/alerts",
+                "[" + " " * 20_000 + "]",
+                {"Content-Type": "application/json"},
+            )
             assert connection.getresponse().read() == b""
         with contextlib.suppress(ConnectionError):
             kept.request("GET", "/-/healthy" + target, headers=headers)

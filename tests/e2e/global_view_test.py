@@ -1,4 +1,5 @@
 """`tocsin store` and `tocsin query`: a pair's blocks in a bucket, asked as one, by a querier and by one above it; and what is said when the store is gone."""
+
 import contextlib
 import json
 import os
@@ -10,7 +11,18 @@ import time
 import urllib.parse
 
 from compact_test import HOUR, START, make_bucket
-from harness import TOCSIN, Process, Sink, call, free_port, get_json, run, samples, scratch, wait_for
+from harness import (
+    TOCSIN,
+    Process,
+    Sink,
+    call,
+    free_port,
+    get_json,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 from protobuf_lib import field
 from shipping_test import server
 from tsdb_lib import write_request
@@ -18,14 +30,25 @@ from tsdb_lib import write_request
 
 def role(name, *more):
     port, grpc = free_port(), free_port()
-    process = Process([TOCSIN, name, f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{grpc}", *more], name=name)
+    process = Process(
+        [
+            TOCSIN,
+            name,
+            f"--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{grpc}",
+            *more,
+        ],
+        name=name,
+    )
     process.port, process.grpc = port, grpc
     wait_for(name, lambda: call(port, "GET", "/-/ready")[0] == 200)
     return process
 
 
 def ask(querier, query, t, **more):
-    return get_json(querier.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, "time": t, **more}))
+    return get_json(
+        querier.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, "time": t, **more})
+    )
 
 
 def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
@@ -35,22 +58,37 @@ def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
     querier = role("query", "--query.replica-label=server", f"--endpoint=127.0.0.1:{store.grpc}")
     above = role("query", "--query.replica-label=server", f"--store=127.0.0.1:{querier.grpc}")
     for q, kind in ((querier, "store"), (above, "query")):
-        wait_for("the store to be known", lambda: get_json(q.port, "/api/v1/stores")["data"].get(kind))
+        wait_for(
+            "the store to be known", lambda: get_json(q.port, "/api/v1/stores")["data"].get(kind)
+        )
         t = START + 3 * HOUR
         found = ask(q, "m", t)["data"]["result"]
-        assert [(r["metric"]["n"], float(r["value"][1])) for r in found] == [(str(n), t % 9973 + n) for n in range(3)], found
+        assert [(r["metric"]["n"], float(r["value"][1])) for r in found] == [
+            (str(n), t % 9973 + n) for n in range(3)
+        ], found
         assert all("server" not in r["metric"] for r in found)
         assert len(ask(q, "m", t, dedup="false")["data"]["result"]) == 6
         counted = ask(q, 'count_over_time(m{n="0"}[4h])', START + 4 * HOUR - 1)["data"]["result"]
         assert float(counted[0]["value"][1]) == 48, counted
         assert get_json(q.port, "/api/v1/label/server/values")["data"] == ["a", "b"]
-    assert all(sum(v for k, v in samples(store.port).items() if k.startswith(name)) for name in
-               ("thanos_objstore_bucket_operations_total", "thanos_store_bucket_operations_total"))  # the second is the name that guides have
-    assert not [fd for fd in os.scandir(f"/proc/{store.pid}/fd") if os.path.realpath(fd).endswith(("/index", "/000001"))]
+    assert all(
+        sum(v for k, v in samples(store.port).items() if k.startswith(name))
+        for name in (
+            "thanos_objstore_bucket_operations_total",
+            "thanos_store_bucket_operations_total",
+        )
+    )  # the second is the name that guides have
+    assert not [
+        fd
+        for fd in os.scandir(f"/proc/{store.pid}/fd")
+        if os.path.realpath(fd).endswith(("/index", "/000001"))
+    ]
     store.kill()
     wait_for("a warning", lambda: ask(querier, "m", START).get("warnings"))
     assert get_json(above.port, "/api/v1/labels").get("warnings")
-    status, _, body = call(querier.port, "GET", f"/api/v1/query?query=m&time={START}&partial_response=false")
+    status, _, body = call(
+        querier.port, "GET", f"/api/v1/query?query=m&time={START}&partial_response=false"
+    )
     assert status == 422 and b"receive from" in body, (status, body)
     for process in (above, querier):
         assert process.stop() == 0, process.output()
@@ -59,14 +97,23 @@ def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
 def test_a_store_that_is_given_up_is_not_awaited_anew():
     store = gateway()
     querier = role("query", f"--endpoint=127.0.0.1:{store.grpc}", "--store.unhealthy-timeout=3s")
-    wait_for("the store to be known", lambda: get_json(querier.port, "/api/v1/stores")["data"].get("store"))
+    wait_for(
+        "the store to be known",
+        lambda: get_json(querier.port, "/api/v1/stores")["data"].get("store"),
+    )
     store.kill()
-    wait_for("it to be given up", lambda: get_json(querier.port, "/api/v1/stores")["data"].get("unknown"), deadline=40)
+    wait_for(
+        "it to be given up",
+        lambda: get_json(querier.port, "/api/v1/stores")["data"].get("unknown"),
+        deadline=40,
+    )
     assert "warnings" not in ask(querier, "m", START)
 
 
 def gateway(*more):
-    config = json.dumps({"type": "FILESYSTEM", "config": {"directory": make_bucket(4, servers=("a", "b"))}})
+    config = json.dumps(
+        {"type": "FILESYSTEM", "config": {"directory": make_bucket(4, servers=("a", "b"))}}
+    )
     return role("store", f"--objstore.config={config}", f"--data-dir={scratch()}", *more)
 
 
@@ -75,7 +122,9 @@ def querier_of(store, *more):
 
 
 def is_refused(why, *flags):
-    code, out, err = run([TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags])
+    code, out, err = run(
+        [TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags]
+    )
     assert code == 1 and why in out + err, (code, out + err)
 
 
@@ -86,20 +135,42 @@ def test_an_empty_grpc_address_is_an_error():
 
 def test_a_group_may_say_how_it_is_looked_up():
     querier = role("query", "--endpoint-group=dns+127.0.0.1:1", "--endpoint-group=127.0.0.1:2")
-    assert sorted(e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]) == ["127.0.0.1:1", "127.0.0.1:2"]
+    assert sorted(
+        e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]
+    ) == ["127.0.0.1:1", "127.0.0.1:2"]
     is_refused("a strict endpoint is one address", "--endpoint-strict=dns+a:1")
 
 
 def test_a_querier_heeds_its_features_and_that_cors_is_off():
-    querier = role("query", "--enable-feature=promql-experimental-functions", "--web.disable-cors", "--query.max-concurrent=0")
+    querier = role(
+        "query",
+        "--enable-feature=promql-experimental-functions",
+        "--web.disable-cors",
+        "--query.max-concurrent=0",
+    )
     assert samples(querier.port)["prometheus_engine_queries_concurrent_max"] == 1024
-    status, headers, body = call(querier.port, "GET", "/api/v1/query?query=limitk(1,vector(1))", headers={"Origin": "http://elsewhere"})
+    status, headers, body = call(
+        querier.port,
+        "GET",
+        "/api/v1/query?query=limitk(1,vector(1))",
+        headers={"Origin": "http://elsewhere"},
+    )
     assert status == 200 and "access-control" not in str(headers).lower(), (headers, body)
 
 
 def test_queriers_and_rulers_show_their_flags_without_secrets():
-    assert get_json(role("query", "--query.timeout=90s").port, "/api/v1/status/flags")["data"]["query.timeout"] == "1m30s"
-    ruler = role("rule", f"--data-dir={scratch()}", "--query=127.0.0.1:1", "--alertmanagers.url=http://me:sesame@127.0.0.1:1")
+    assert (
+        get_json(role("query", "--query.timeout=90s").port, "/api/v1/status/flags")["data"][
+            "query.timeout"
+        ]
+        == "1m30s"
+    )
+    ruler = role(
+        "rule",
+        f"--data-dir={scratch()}",
+        "--query=127.0.0.1:1",
+        "--alertmanagers.url=http://me:sesame@127.0.0.1:1",
+    )
     shown = get_json(ruler.port, "/api/v1/status/flags")["data"]
     assert shown["eval-interval"] == "1m0s" and "sesame" not in str(shown), shown
 
@@ -107,32 +178,66 @@ def test_queriers_and_rulers_show_their_flags_without_secrets():
 def test_a_store_without_a_pause_or_a_span_of_time_does_not_start():
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": scratch()}})
     for flags in (["--sync-block-duration=0s"], ["--min-time=-1w", "--max-time=-2w"]):
-        code, _, err = run([TOCSIN, "store", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", f"--objstore.config={config}",
-                            f"--data-dir={scratch()}", *flags], timeout=20)
+        code, _, err = run(
+            [
+                TOCSIN,
+                "store",
+                "--http-address=127.0.0.1:0",
+                "--grpc-address=127.0.0.1:0",
+                f"--objstore.config={config}",
+                f"--data-dir={scratch()}",
+                *flags,
+            ],
+            timeout=20,
+        )
         assert code == 1 and "greater than" in err, (flags, err)
 
 
 def test_a_tenant_sees_its_own_series_only():
     store = gateway()
-    for label, own, other in (("server", "a", "b"), ("n", "1", "2")):  # an external label, and one of the series
-        querier = querier_of(store, "--query.enforce-tenancy", f"--query.tenant-label-name={label}", "--query.tenant-header=Team")
+    for label, own, other in (
+        ("server", "a", "b"),
+        ("n", "1", "2"),
+    ):  # an external label, and one of the series
+        querier = querier_of(
+            store,
+            "--query.enforce-tenancy",
+            f"--query.tenant-label-name={label}",
+            "--query.tenant-header=Team",
+        )
 
         def seen(path, tenant=own):
-            status, _, body = call(querier.port, "GET", "/api/v1/" + path, headers={"Team": tenant, "THANOS-TENANT": other})
+            status, _, body = call(
+                querier.port,
+                "GET",
+                "/api/v1/" + path,
+                headers={"Team": tenant, "THANOS-TENANT": other},
+            )
             assert status == 200, body
             return json.loads(body)["data"]
 
         assert {r["metric"][label] for r in seen(f"query?query=m&time={START}")["result"]} == {own}
         assert {s[label] for s in seen("series?match[]=m")} == {own}
         assert seen(f"label/{label}/values") == [own]
-        assert not seen(f'query?query=m{{{label}="{other}"}}&time={START}&replicaLabels[]={label}')["result"]
+        assert not seen(f'query?query=m{{{label}="{other}"}}&time={START}&replicaLabels[]={label}')[
+            "result"
+        ]
         assert not seen("labels", tenant="")
-    is_refused("not supported", "--query.enforce-tenancy", "--query.tenant-certificate-field=commonName")
+    is_refused(
+        "not supported", "--query.enforce-tenancy", "--query.tenant-certificate-field=commonName"
+    )
 
 
 def test_a_request_beyond_the_limits_fails():
-    querier = querier_of(gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96"))
-    for selector, complaint in (('m{server="a"}', ""), ("m", "3 series"), ('m{n="0"}[3h]', ""), ('m{server="a"}[3h]', "96 samples")):
+    querier = querier_of(
+        gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96")
+    )
+    for selector, complaint in (
+        ('m{server="a"}', ""),
+        ("m", "3 series"),
+        ('m{n="0"}[3h]', ""),
+        ('m{server="a"}[3h]', "96 samples"),
+    ):
         warnings = "".join(ask(querier, selector, START + 3 * HOUR).get("warnings", []))
         assert complaint in warnings and bool(warnings) == bool(complaint), (selector, warnings)
 
@@ -140,16 +245,39 @@ def test_a_request_beyond_the_limits_fails():
 def certificate():
     """A folder with public.crt, for 127.0.0.1 and its own CA, and private.key."""
     folder = scratch()
-    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1",
-         "-keyout", folder + "/private.key", "-out", folder + "/public.crt"])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=test",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            folder + "/private.key",
+            "-out",
+            folder + "/public.crt",
+        ]
+    )
     return folder
 
 
 def test_over_tls_a_store_answers_those_it_trusts():
     folder = certificate()
     cert, key = folder + "/public.crt", folder + "/private.key"
-    store = gateway(f"--grpc-server-tls-cert={cert}", f"--grpc-server-tls-key={key}", f"--grpc-server-tls-client-ca={cert}")
-    trusts, shows = [f"--grpc-client-tls-ca={cert}"], [f"--grpc-client-tls-cert={cert}", f"--grpc-client-tls-key={key}"]
+    store = gateway(
+        f"--grpc-server-tls-cert={cert}",
+        f"--grpc-server-tls-key={key}",
+        f"--grpc-server-tls-client-ca={cert}",
+    )
+    trusts, shows = (
+        [f"--grpc-client-tls-ca={cert}"],
+        [f"--grpc-client-tls-cert={cert}", f"--grpc-client-tls-key={key}"],
+    )
     for flags, series in ((trusts, 0), (shows, 0), (trusts + shows, 6)):
         answer = ask(querier_of(store, "--grpc-client-tls-secure", *flags), "m", START)
         assert len(answer["data"]["result"]) == series, (flags, answer)
@@ -158,67 +286,133 @@ def test_over_tls_a_store_answers_those_it_trusts():
 
 def test_shards_share_the_series():
     querier = querier_of(gateway())
-    shards = [ask(querier, "sum by (n) (m)", START, shard_info=json.dumps({"shard_index": i, "total_shards": 2, "by": True, "labels": ["n"]})) for i in (0, 1)]
-    assert sorted(s["metric"]["n"] for shard in shards for s in shard["data"]["result"]) == ["0", "1", "2"]
+    shards = [
+        ask(
+            querier,
+            "sum by (n) (m)",
+            START,
+            shard_info=json.dumps(
+                {"shard_index": i, "total_shards": 2, "by": True, "labels": ["n"]}
+            ),
+        )
+        for i in (0, 1)
+    ]
+    assert sorted(s["metric"]["n"] for shard in shards for s in shard["data"]["result"]) == [
+        "0",
+        "1",
+        "2",
+    ]
 
 
 def test_only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
     store = gateway()
-    querier = role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1")
+    querier = role(
+        "query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1"
+    )
     for port, series, warned in (store.grpc, 6, False), (1, 0, True), (2, 0, False):
         answer = ask(querier, "m", START, **{"storeMatch[]": f'{{__address__="127.0.0.1:{port}"}}'})
         assert (len(answer["data"]["result"]), "warnings" in answer) == (series, warned), answer
-    for q, path, why in (querier, "labels?", b"receive from 127.0.0.1:1"), (role("query"), "query?query=m&", b"no StoreAPIs"):
+    for q, path, why in (
+        (querier, "labels?", b"receive from 127.0.0.1:1"),
+        (role("query"), "query?query=m&", b"no StoreAPIs"),
+    ):
         status, _, body = call(q.port, "GET", f"/api/v1/{path}partial_response=false")
         assert status >= 400 and why in body, (status, body)
 
 
 def test_a_time_that_counts_from_now_moves_on():
-    store = gateway(f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s")
-    wait_for("the later blocks", lambda: samples(store.port)["thanos_bucket_store_blocks_loaded"] == 4)
+    store = gateway(
+        f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s"
+    )
+    wait_for(
+        "the later blocks", lambda: samples(store.port)["thanos_bucket_store_blocks_loaded"] == 4
+    )
 
 
 def replica_with(name, points):
     """The flag that names a server whose series m has these (second, value), each with an exemplar."""
     port, grpc = free_port(), free_port()
-    server(scratch(), port, f"--grpc-address=127.0.0.1:{grpc}", "--web.enable-remote-write-receiver", "--enable-feature=exemplar-storage",
-           labels=f"{{replica: {name}}}")
-    body = write_request([({"__name__": "m"}, [((START + t) * 1000, v) for t, v in points])], trace="t")
+    server(
+        scratch(),
+        port,
+        f"--grpc-address=127.0.0.1:{grpc}",
+        "--web.enable-remote-write-receiver",
+        "--enable-feature=exemplar-storage",
+        labels=f"{{replica: {name}}}",
+    )
+    body = write_request(
+        [({"__name__": "m"}, [((START + t) * 1000, v) for t, v in points])], trace="t"
+    )
     wait_for("the write", lambda: call(port, "POST", "/api/v1/write", body)[0] == 204)
     return f"--endpoint=127.0.0.1:{grpc}"
 
 
 def test_by_interval_a_pair_has_no_gap_and_its_resets():
-    querier = role("query", "--query.replica-label=replica", "--deduplication.func=interval",
-                   replica_with("a", [(10, 10), (20, 20), (40, 1)]), replica_with("b", [(12, 12), (22, 22), (32, 32)]))
-    assert [t - START for t, _ in ask(querier, "m[1m]", START + 50)["data"]["result"][0]["values"]] == [10, 20, 32, 40]
+    querier = role(
+        "query",
+        "--query.replica-label=replica",
+        "--deduplication.func=interval",
+        replica_with("a", [(10, 10), (20, 20), (40, 1)]),
+        replica_with("b", [(12, 12), (22, 22), (32, 32)]),
+    )
+    assert [
+        t - START for t, _ in ask(querier, "m[1m]", START + 50)["data"]["result"][0]["values"]
+    ] == [10, 20, 32, 40]
     assert ask(querier, "resets(m[1m])", START + 50)["data"]["result"][0]["value"][1] == "1"
 
 
 def test_a_series_that_ended_is_gone_from_a_pair():
-    marker, = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
-    querier = role("query", "--query.replica-label=replica", replica_with("a", [(10, 1), (20, marker)]), replica_with("b", [(12, 1), (22, marker)]))
-    assert ask(querier, "m", START + 15)["data"]["result"] and not ask(querier, "m", START + 50)["data"]["result"]
+    (marker,) = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
+    querier = role(
+        "query",
+        "--query.replica-label=replica",
+        replica_with("a", [(10, 1), (20, marker)]),
+        replica_with("b", [(12, 1), (22, marker)]),
+    )
+    assert (
+        ask(querier, "m", START + 15)["data"]["result"]
+        and not ask(querier, "m", START + 50)["data"]["result"]
+    )
 
 
 def test_a_dot_matches_a_line_break():
-    assert ask(role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10)["data"]["result"]
+    assert ask(role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10)[
+        "data"
+    ]["result"]
 
 
 def test_the_external_prefix_is_that_of_the_routes():
-    assert get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
+    assert (
+        get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
+    )
 
 
 def grpc_call(process, method, *messages, packed=False):
-    return subprocess.check_output(["curl", "-s", "--http2-prior-knowledge", "--data-binary", "@-", f"http://127.0.0.1:{process.grpc}/{method}"], timeout=20,
-                                   input=b"".join(struct.pack(">?I", packed, len(m)) + m for m in messages))
+    return subprocess.check_output(
+        [
+            "curl",
+            "-s",
+            "--http2-prior-knowledge",
+            "--data-binary",
+            "@-",
+            f"http://127.0.0.1:{process.grpc}/{method}",
+        ],
+        timeout=20,
+        input=b"".join(struct.pack(">?I", packed, len(m)) + m for m in messages),
+    )
 
 
 def test_a_request_may_come_in_snappy():
     plain, packed = field(1, "__name__"), field(5, 1 << 60)
-    pieces = (0xFF, b"sNaPpY"), (1, bytes(4) + plain), (0, bytes(4) + bytes([len(packed), len(packed) - 1 << 2]) + packed)
+    pieces = (
+        (0xFF, b"sNaPpY"),
+        (1, bytes(4) + plain),
+        (0, bytes(4) + bytes([len(packed), len(packed) - 1 << 2]) + packed),
+    )
     request = b"".join(struct.pack("<I", len(data) << 8 | kind) + data for kind, data in pieces)
-    assert grpc_call(gateway(), "thanos.Store/LabelValues", request, packed=True)[5:] == field(1, "m")
+    assert grpc_call(gateway(), "thanos.Store/LabelValues", request, packed=True)[5:] == field(
+        1, "m"
+    )
 
 
 def test_exemplars_of_a_pair_are_one_list():
@@ -226,17 +420,45 @@ def test_exemplars_of_a_pair_are_one_list():
         data = get_json(querier.port, "/api/v1/query_exemplars?query=" + selector)["data"]
         return [(s["seriesLabels"], [x["timestamp"] - START for x in s["exemplars"]]) for s in data]
 
-    pair = "--query.replica-label=replica", replica_with("a", [(10, 1), (20, 1)]), replica_with("b", [(20, 1), (30, 1)])
+    pair = (
+        "--query.replica-label=replica",
+        replica_with("a", [(10, 1), (20, 1)]),
+        replica_with("b", [(20, 1), (30, 1)]),
+    )
     querier = role("query", *pair)
-    assert found(querier, "m") == found(querier_of(querier), "m") == [({"__name__": "m"}, [10, 20, 30])]
-    tenant = role("query", *pair, "--query.enforce-tenancy", "--query.tenant-label-name=replica", "--query.default-tenant-id=b")
+    assert (
+        found(querier, "m")
+        == found(querier_of(querier), "m")
+        == [({"__name__": "m"}, [10, 20, 30])]
+    )
+    tenant = role(
+        "query",
+        *pair,
+        "--query.enforce-tenancy",
+        "--query.tenant-label-name=replica",
+        "--query.default-tenant-id=b",
+    )
     assert found(querier, 'm{replica="b"}') == found(tenant, "m") == [({"__name__": "m"}, [20, 30])]
 
 
 def test_reflection_answers_each_question_of_a_call():
-    questions = field(7, ""), field(4, "thanos.info.Info.Info"), field(3, "store.proto"), field(3, "health.proto"), field(4, "thanos.Stores")
-    rest = grpc_call(role("query"), "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", *questions)
-    for wanted in (b"grpc.health.v1.Health", b".thanos.ZLabelSet", b"skip_chunks", b"SERVING", b"not described"):
+    questions = (
+        field(7, ""),
+        field(4, "thanos.info.Info.Info"),
+        field(3, "store.proto"),
+        field(3, "health.proto"),
+        field(4, "thanos.Stores"),
+    )
+    rest = grpc_call(
+        role("query"), "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", *questions
+    )
+    for wanted in (
+        b"grpc.health.v1.Health",
+        b".thanos.ZLabelSet",
+        b"skip_chunks",
+        b"SERVING",
+        b"not described",
+    ):
         end = 5 + int.from_bytes(rest[:5], "big")
         assert wanted in rest[:end], (wanted, rest[:end])
         rest = rest[end:]
@@ -245,22 +467,35 @@ def test_reflection_answers_each_question_of_a_call():
 def test_a_querier_answers_what_is_under_way_at_sigterm():
     querier, form = role("query"), b"query=vector(42)"
     with socket.create_connection(("127.0.0.1", querier.port), timeout=20) as running:
-        running.sendall(b"POST /api/v1/query HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
-                        b"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n" % len(form))
+        running.sendall(
+            b"POST /api/v1/query HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+            b"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n" % len(form)
+        )
         assert b" 100 " in running.recv(4096)
         querier.signal(signal.SIGTERM)
-        wait_for("the listener to close", lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"])[0] == 7)
+        wait_for(
+            "the listener to close",
+            lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"])[0] == 7,
+        )
         running.sendall(form)
         answer = running.makefile("rb").read()
     assert b'"42"' in answer and querier.p.wait(20) == 0, (answer, querier.output())
 
 
 def test_a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
-    rules, grpc, slow = os.path.join(scratch(), "rules.yml"), free_port(), Sink(delay=2)  # which holds up the end
+    rules, grpc, slow = (
+        os.path.join(scratch(), "rules.yml"),
+        free_port(),
+        Sink(delay=2),
+    )  # which holds up the end
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: some, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]")
-    process = server(scratch(), free_port(), f"--grpc-address=127.0.0.1:{grpc}",
-                     sections=f"rule_files: [{rules}]\nalerting: {{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{slow.port}']}}]}}]}}")
+    process = server(
+        scratch(),
+        free_port(),
+        f"--grpc-address=127.0.0.1:{grpc}",
+        sections=f"rule_files: [{rules}]\nalerting: {{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{slow.port}']}}]}}]}}",
+    )
     process.grpc = grpc
     wait_for("the alert", lambda: slow.calls)
     assert b"some" in grpc_call(process, "thanos.Rules/Rules", b"")
@@ -280,11 +515,22 @@ def test_stores_are_named_in_files():
         os.rename(folder + "/new", f"{folder}/{name}")
 
     def ports():
-        return sorted(int(e["name"].split(":")[1]) for kind in get_json(querier.port, "/api/v1/stores")["data"].values() for e in kind)
+        return sorted(
+            int(e["name"].split(":")[1])
+            for kind in get_json(querier.port, "/api/v1/stores")["data"].values()
+            for e in kind
+        )
 
-    write("a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]')  # a name that fails holds up no other
+    write(
+        "a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]'
+    )  # a name that fails holds up no other
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:2', strict: true}]")
-    querier = role("query", f"--store.sd-files={folder}/*.json", f"--endpoint.sd-config-file={folder}/endpoints.yml", "--endpoint=127.0.0.1:3")
+    querier = role(
+        "query",
+        f"--store.sd-files={folder}/*.json",
+        f"--endpoint.sd-config-file={folder}/endpoints.yml",
+        "--endpoint=127.0.0.1:3",
+    )
     assert ports() == [1, 2, 3]
     write("b.json", '[{"targets": ["127.0.0.1:4"]}]')
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:5', group: true}]")
@@ -293,7 +539,10 @@ def test_stores_are_named_in_files():
     wait_for("the complaint", lambda: "b.json" in querier.output())
     assert ports() == [1, 3, 4, 5]
     assert querier.stop() == 0, querier.output()
-    is_refused("tls_config", "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {enabled: true}}}]")
+    is_refused(
+        "tls_config",
+        "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {enabled: true}}}]",
+    )
 
 
 class Replica:
@@ -308,16 +557,29 @@ route: {{receiver: r}}
 receivers: [{{name: r}}]
 scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.port}'], labels: {{cluster: own}}}}]}}]
 """)
-        self.argv = [TOCSIN, f"--config.file={folder}/tocsin.yml", f"--storage.path={folder}/a", f"--storage.tsdb.path={folder}/data",
-                     f"--web.listen-address={host}:{self.port}", f"--grpc-address={host}:{ports[1]}", f"--cluster.listen-address={host}:{ports[2]}",
-                     f"--cluster.peer={peer}:{ports[2]}", "--query.replica-label=replica"]
+        self.argv = [
+            TOCSIN,
+            f"--config.file={folder}/tocsin.yml",
+            f"--storage.path={folder}/a",
+            f"--storage.tsdb.path={folder}/data",
+            f"--web.listen-address={host}:{self.port}",
+            f"--grpc-address={host}:{ports[1]}",
+            f"--cluster.listen-address={host}:{ports[2]}",
+            f"--cluster.peer={peer}:{ports[2]}",
+            "--query.replica-label=replica",
+        ]
         self.start()
 
     def start(self):
         self.process = Process(self.argv, name="replica")
 
     def times(self, query="up[1m]"):
-        status, _, body = call(self.port, "GET", "/api/v1/query?" + urllib.parse.urlencode({"query": query}), host=self.host)
+        status, _, body = call(
+            self.port,
+            "GET",
+            "/api/v1/query?" + urllib.parse.urlencode({"query": query}),
+            host=self.host,
+        )
         found = json.loads(body)["data"]["result"] if status == 200 else []
         assert len(found) <= 1, found
         return [t for t, _ in found[0]["values"]] if found else []
@@ -329,7 +591,10 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
 
 def test_a_replica_that_was_away_shows_no_gap():
     ports = [free_port() for _ in range(3)]
-    stays, goes = Replica("a", "127.0.0.2", ports, "127.0.0.3"), Replica("b", "127.0.0.3", ports, "127.0.0.2")
+    stays, goes = (
+        Replica("a", "127.0.0.2", ports, "127.0.0.3"),
+        Replica("b", "127.0.0.3", ports, "127.0.0.2"),
+    )
     wait_for("samples", lambda: len(stays.times()) > 3 and len(goes.times()) > 3)
     goes.process.kill()
     last = stays.times()[-1]
@@ -338,12 +603,18 @@ def test_a_replica_that_was_away_shows_no_gap():
     wait_for("new samples", lambda: goes.times() and goes.times()[-1] > last + 6)
     wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
     assert not goes.times('up{cluster="c"}[1m]')  # external labels are no labels of what is here
-    assert "replica" not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.host)[2])["data"]
+    assert (
+        "replica"
+        not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.host)[2])["data"]
+    )
     assert [t for t in goes.times('up{cluster="own"}[1m]') if last + 1 < t < last + 5]
     goes.process.kill()
     goes.start()  # it remembers when it was away
     wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
     stays.process.kill()
     wait_for("the gap without the other one", lambda: goes.widest() > 4)
-    assert b'"warnings":["receive from 127.0.0.2' in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.host)[2]
+    assert (
+        b'"warnings":["receive from 127.0.0.2'
+        in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.host)[2]
+    )
     assert goes.process.stop() == 0, goes.process.output()

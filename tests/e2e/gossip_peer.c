@@ -156,7 +156,8 @@ static void fail(const struct err *err)
     exit(1);
 }
 
-static void load_tls(struct gossip_io_options *o, struct fs *fs, const char *cert, const char *key, const char *ca)
+static void load_tls(struct gossip_io_options *o, struct fs *fs, const char *cert, const char *key,
+                     const char *ca)
 {
     struct err err;
     struct tls_server_spec server = { .cert_file = str_c(cert),
@@ -214,7 +215,8 @@ int main(int argc, char **argv)
     struct fs *fs = fs_posix();
     if (key_file) {
         struct buf text = { 0 };
-        if (!fs_read_file(fs, str_c(key_file), 65536, &text, &err) || !(o.keyring = gossip_keyring_parse(buf_view(&text), &err)))
+        if (!fs_read_file(fs, str_c(key_file), 65536, &text, &err) ||
+            !(o.keyring = gossip_keyring_parse(buf_view(&text), &err)))
             fail(&err);
         buf_deinit(&text);
     }
@@ -225,15 +227,20 @@ int main(int argc, char **argv)
     o.stats = &stats;
     o.peer_stats = &peer_stats;
     o.io_stats = &io_stats;
-    o.events = (struct gossip_io_events){ .deliver = on_deliver, .need_state = on_need_state, .member = on_member, .view = on_view,
-                                              .started = on_started, .left = on_left };
+    o.events = (struct gossip_io_events){ .deliver = on_deliver,
+                                          .need_state = on_need_state,
+                                          .member = on_member,
+                                          .view = on_view,
+                                          .started = on_started,
+                                          .left = on_left };
     mesh = gossip_io_open(&o, &err);
     if (!mesh)
         fail(&err);
     (void)state_of(STR("nfl"));
     (void)state_of(STR("sil"));
     char text[GOSSIP_ADDR_TEXT_MAX];
-    printf("listening %.*s %s\n", STR_ARG(gossip_io_name(mesh)), gossip_addr_text(gossip_io_advertised(mesh), text).p);
+    printf("listening %.*s %s\n", STR_ARG(gossip_io_name(mesh)),
+           gossip_addr_text(gossip_io_advertised(mesh), text).p);
     fflush(stdout);
     struct loop_poll *poll = loop_poll_new(loop, 0, on_input, NULL);
     loop_poll_set(poll, LOOP_READ);

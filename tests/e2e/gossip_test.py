@@ -1,5 +1,6 @@
 """The mesh against Debian's Alertmanager 0.25: membership both ways, silences both ways, death and good-bye as it sees them and as we
 do, large states, TLS; and tocsin nodes among themselves: labels, encryption, messages of their own."""
+
 import base64
 import subprocess
 import threading
@@ -18,8 +19,13 @@ class Peer(Process):
         self.port, self.lines = port, []
         self.argv, self.name = [PEER, "--listen", f"{host}:{port}", *args], name
         self.log = os.path.join(scratch(), name + ".log")
-        self.p = subprocess.Popen(self.argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=open(self.log, "wb"),
-                                  preexec_fn=lambda: __import__("harness")._die_with_parent())
+        self.p = subprocess.Popen(
+            self.argv,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=open(self.log, "wb"),
+            preexec_fn=lambda: __import__("harness")._die_with_parent(),
+        )
         self.pid = self.p.pid
         __import__("harness")._processes.append(self)
         threading.Thread(target=self._read, daemon=True).start()
@@ -43,8 +49,11 @@ class Peer(Process):
         return None
 
     def delivered(self, key, since=0.0):
-        return [bytes.fromhex(line.split()[3]) for t, line in list(self.lines)
-                if t >= since and line.startswith(f"deliver {key} ") and len(line.split()) > 3]
+        return [
+            bytes.fromhex(line.split()[3])
+            for t, line in list(self.lines)
+            if t >= since and line.startswith(f"deliver {key} ") and len(line.split()) > 3
+        ]
 
     def members(self):
         views = [line for _, line in list(self.lines) if line.startswith("view ")]
@@ -58,8 +67,17 @@ class Peer(Process):
 class Alertmanager(Server):
     def __init__(self, gossip_port, peers=(), extra=(), host="127.0.0.1", name="alertmanager"):
         self.gossip_port = gossip_port
-        super().__init__(AM_CONFIG, cluster=f"{host}:{gossip_port}", binary="prometheus-alertmanager", name=name,
-                         extra=[*(f"--cluster.peer=127.0.0.1:{p}" for p in peers), "--cluster.settle-timeout=1s", *extra])
+        super().__init__(
+            AM_CONFIG,
+            cluster=f"{host}:{gossip_port}",
+            binary="prometheus-alertmanager",
+            name=name,
+            extra=[
+                *(f"--cluster.peer=127.0.0.1:{p}" for p in peers),
+                "--cluster.settle-timeout=1s",
+                *extra,
+            ],
+        )
 
     def status(self):
         return get_json(self.port, "/api/v2/status")["cluster"]
@@ -72,12 +90,19 @@ class Alertmanager(Server):
 
     def metric(self, name):
         text = call(self.port, "GET", "/metrics")[2].decode()
-        return sum(float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if line.startswith(name))
+        return sum(
+            float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if line.startswith(name)
+        )
 
     def silence(self, comment="c", value="x"):
         now = time.time()
-        body = {"matchers": [{"name": "a", "value": value, "isRegex": False, "isEqual": True}], "startsAt": rfc3339(now),
-                "endsAt": rfc3339(now + 3600), "createdBy": "t", "comment": comment}
+        body = {
+            "matchers": [{"name": "a", "value": value, "isRegex": False, "isEqual": True}],
+            "startsAt": rfc3339(now),
+            "endsAt": rfc3339(now + 3600),
+            "createdBy": "t",
+            "comment": comment,
+        }
         status, _, answer = call(self.port, "POST", "/api/v2/silences", body)
         assert status == 200, answer
         return json.loads(answer)["silenceID"]
@@ -91,8 +116,15 @@ def silence_record(id, comment="c", value="x"):
     """A MeshSilence with its length before it."""
     now = time.time()
     matcher = field(2, "a") + field(3, value)
-    silence = (field(1, id) + field(2, matcher) + field(3, stamp(now - 1)) + field(4, stamp(now + 3600)) + field(5, stamp(now)) +
-               field(8, "t") + field(9, comment))
+    silence = (
+        field(1, id)
+        + field(2, matcher)
+        + field(3, stamp(now - 1))
+        + field(4, stamp(now + 3600))
+        + field(5, stamp(now))
+        + field(8, "t")
+        + field(9, comment)
+    )
     mesh = field(1, silence) + field(2, stamp(now + 7200))
     return varint(len(mesh)) + mesh
 
@@ -105,6 +137,7 @@ def agree(*nodes, count=None):
     def same():
         views = [n.members() for n in nodes]
         return all(v == views[0] for v in views) and len(views[0]) == (count or len(nodes))
+
     return same
 
 
@@ -147,7 +180,9 @@ def test_what_is_too_long_for_a_packet_goes_by_tcp():
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
     wait_for("agreement", agree(am, peer), 10)
     id = am.silence(comment="y" * 5000)
-    wait_for("its long silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
+    wait_for(
+        "its long silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3
+    )
     peer.tell("broadcast", "sil", silence_record(uuid(2), comment="z" * 100000).hex())
     wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
 
@@ -197,18 +232,29 @@ def test_we_are_found_out_when_killed_and_let_go_when_leaving():
     g = free_port()
     am = Alertmanager(g)
     third = Alertmanager(free_port(), peers=[g])
-    peer, leaver = Peer(free_port(), "--peer", f"127.0.0.1:{g}"), Peer(free_port(), "--peer", f"127.0.0.1:{g}")
+    peer, leaver = (
+        Peer(free_port(), "--peer", f"127.0.0.1:{g}"),
+        Peer(free_port(), "--peer", f"127.0.0.1:{g}"),
+    )
     wait_for("agreement", agree(am, third, peer, leaver, count=4), 10)
     time.sleep(1)
     started = time.monotonic()
     leaver.tell("leave")
-    wait_for("our good-bye there", lambda: leaver.node not in am.members() and leaver.node not in third.members(), 3)
+    wait_for(
+        "our good-bye there",
+        lambda: leaver.node not in am.members() and leaver.node not in third.members(),
+        3,
+    )
     assert time.monotonic() - started < 2, "it took as long as a death"
     assert leaver.p.wait(10) == 0 and leaver.find("left")
     killed = time.monotonic()
     peer.kill()
     # Four names are listed for a while, the one that left among them: 24 s unless both survivors suspect.
-    wait_for("our death there", lambda: peer.node not in am.members() and peer.node not in third.members(), 30)
+    wait_for(
+        "our death there",
+        lambda: peer.node not in am.members() and peer.node not in third.members(),
+        30,
+    )
     assert 4.0 <= time.monotonic() - killed <= 28
 
 
@@ -246,21 +292,66 @@ def test_nothing_is_queued_or_failed_there():
     assert am.metric("alertmanager_cluster_health_score") == 0
     assert am.metric("alertmanager_cluster_failed_peers") == 0
     log = am.output()
-    assert "unknown" not in log.lower() and "level=error" not in log and "[ERR]" not in log, log[-2000:]
+    assert "unknown" not in log.lower() and "level=error" not in log and "[ERR]" not in log, log[
+        -2000:
+    ]
     assert peer.p.poll() is None
 
 
 def certificates(folder):
     def openssl(*args):
         subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=folder)
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out", "ca.crt",
-            "-days", "2", "-subj", "/CN=test ca")
+
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.crt",
+        "-days",
+        "2",
+        "-subj",
+        "/CN=test ca",
+    )
     with open(os.path.join(folder, "ext"), "w", encoding="utf-8") as f:
         f.write("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
-    openssl("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "node.key", "-out", "node.csr", "-subj",
-            "/CN=node")
-    openssl("x509", "-req", "-in", "node.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial", "-out", "node.crt", "-days", "2",
-            "-extfile", "ext")
+    openssl(
+        "req",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-keyout",
+        "node.key",
+        "-out",
+        "node.csr",
+        "-subj",
+        "/CN=node",
+    )
+    openssl(
+        "x509",
+        "-req",
+        "-in",
+        "node.csr",
+        "-CA",
+        "ca.crt",
+        "-CAkey",
+        "ca.key",
+        "-CAcreateserial",
+        "-out",
+        "node.crt",
+        "-days",
+        "2",
+        "-extfile",
+        "ext",
+    )
 
 
 def test_over_tls_all_of_it_works_too():
@@ -268,10 +359,19 @@ def test_over_tls_all_of_it_works_too():
     certificates(folder)
     tls = os.path.join(folder, "tls.yml")
     with open(tls, "w", encoding="utf-8") as f:
-        f.write("tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
-                "client_auth_type: RequireAndVerifyClientCert}\n"
-                "tls_client_config: {cert_file: node.crt, key_file: node.key, ca_file: ca.crt}\n")
-    ours = ["--tls-cert", f"{folder}/node.crt", "--tls-key", f"{folder}/node.key", "--tls-ca", f"{folder}/ca.crt"]
+        f.write(
+            "tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
+            "client_auth_type: RequireAndVerifyClientCert}\n"
+            "tls_client_config: {cert_file: node.crt, key_file: node.key, ca_file: ca.crt}\n"
+        )
+    ours = [
+        "--tls-cert",
+        f"{folder}/node.crt",
+        "--tls-key",
+        f"{folder}/node.key",
+        "--tls-ca",
+        f"{folder}/ca.crt",
+    ]
     g = free_port()
     am = Alertmanager(g, extra=[f"--cluster.tls-config={tls}"])
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}", *ours)
@@ -287,7 +387,11 @@ def test_over_tls_all_of_it_works_too():
     assert agree(am, peer, friend, count=3)(), "probes fail over TLS"
     killed = time.monotonic()
     friend.kill()
-    wait_for("its death", lambda: friend.node not in am.members() and friend.node not in peer.members(), 20)
+    wait_for(
+        "its death",
+        lambda: friend.node not in am.members() and friend.node not in peer.members(),
+        20,
+    )
     assert time.monotonic() - killed >= 4
 
 
@@ -297,7 +401,14 @@ def test_tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
     g = free_port()
     am = Alertmanager(g, peers=[a.port])
     wait_for("agreement", agree(am, a, b, count=3), 10)
-    wait_for("kinds", lambda: a.find("member joined", b.node, "tocsin=1") and b.find("member joined", a.node, "tocsin=1"), 5)
+    wait_for(
+        "kinds",
+        lambda: (
+            a.find("member joined", b.node, "tocsin=1")
+            and b.find("member joined", a.node, "tocsin=1")
+        ),
+        5,
+    )
     a.tell("broadcast", "tocsin.claim", "c0ffee")
     wait_for("the claim", lambda: b.delivered("tocsin.claim") == [bytes.fromhex("c0ffee")], 3)
     a.tell("send", b.node, "tocsin.alert", "00" * 30000)
@@ -314,12 +425,46 @@ def test_labels_and_keys_keep_strangers_out():
         with open(os.path.join(folder, n), "w", encoding="utf-8") as f:
             f.write(f"# {n}\n{text}\n")
     a = Peer(free_port(), "--label", "prod", "--key-file", f"{folder}/first")
-    b = Peer(free_port(), "--label", "prod", "--key-file", f"{folder}/first", "--peer", f"127.0.0.1:{a.port}")
+    b = Peer(
+        free_port(),
+        "--label",
+        "prod",
+        "--key-file",
+        f"{folder}/first",
+        "--peer",
+        f"127.0.0.1:{a.port}",
+    )
     wait_for("agreement", agree(a, b), 5)
-    strangers = [Peer(free_port(), "--label", "prod", "--peer", f"127.0.0.1:{a.port}"),
-                 Peer(free_port(), "--label", "test", "--key-file", f"{folder}/first", "--peer", f"127.0.0.1:{a.port}"),
-                 Peer(free_port(), "--label", "prod", "--key-file", f"{folder}/other", "--peer", f"127.0.0.1:{a.port}")]
-    rotating = Peer(free_port(), "--label", "prod", "--key-file", f"{folder}/both", "--peer", f"127.0.0.1:{a.port}")
+    strangers = [
+        Peer(free_port(), "--label", "prod", "--peer", f"127.0.0.1:{a.port}"),
+        Peer(
+            free_port(),
+            "--label",
+            "test",
+            "--key-file",
+            f"{folder}/first",
+            "--peer",
+            f"127.0.0.1:{a.port}",
+        ),
+        Peer(
+            free_port(),
+            "--label",
+            "prod",
+            "--key-file",
+            f"{folder}/other",
+            "--peer",
+            f"127.0.0.1:{a.port}",
+        ),
+    ]
+    rotating = Peer(
+        free_port(),
+        "--label",
+        "prod",
+        "--key-file",
+        f"{folder}/both",
+        "--peer",
+        f"127.0.0.1:{a.port}",
+    )
     a.tell("broadcast", "sil", silence_record(uuid(1)).hex())
     wait_for("delivery", lambda: b.delivered("sil"), 3)
     time.sleep(2)
@@ -329,7 +474,10 @@ def test_labels_and_keys_keep_strangers_out():
 
 
 def test_over_ipv6_and_by_name():
-    if not socket.has_ipv6 or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read():
+    if (
+        not socket.has_ipv6
+        or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read()
+    ):
         return
     g = free_port()
     am = Alertmanager(g, host="[::1]")
@@ -338,7 +486,9 @@ def test_over_ipv6_and_by_name():
     assert peer.members()[peer.node] == f"[::1]:{peer.port}"
     id = am.silence()
     wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
-    named = Peer(free_port(), "--peer", f"localhost:{peer.port}")  # by name: nobody there over IPv4, and that is no harm
+    named = Peer(
+        free_port(), "--peer", f"localhost:{peer.port}"
+    )  # by name: nobody there over IPv4, and that is no harm
     assert wait_for("a start", lambda: named.find("started"), 10).strip() == "started"
     second = Peer(free_port(), "--peer", f"localhost:{named.port}")
     wait_for("agreement", agree(named, second), 10)

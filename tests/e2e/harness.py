@@ -6,6 +6,7 @@ Environment variables:
   TOCSIN_LONG   If set, tests that have a size use the large one.
   TOCSIN_KEEP   If set, temporary directories are kept for inspection.
 """
+
 import atexit
 import ctypes
 import http.client
@@ -33,13 +34,26 @@ TOCSIN = os.path.join(BIN, "tocsin")
 TOCSINCTL = os.path.join(BIN, "tocsinctl")
 
 # The recorded cases. CONTRIBUTING.md explains the optional, larger set.
-CASES = os.path.abspath(os.environ.get("TOCSIN_CASES") or os.path.join(ROOT, "tests", "conformance", "data"))
+CASES = os.path.abspath(
+    os.environ.get("TOCSIN_CASES") or os.path.join(ROOT, "tests", "conformance", "data")
+)
 
 # ./dev unpacks Debian's Alertmanager, Prometheus and node exporter here. They take precedence over PATH.
 PEERS = os.path.join(ROOT, "build", "peers")
-os.environ["PATH"] = os.pathsep.join([os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"])
-PEER_PROGRAMS = ("prometheus", "promtool", "prometheus-alertmanager", "amtool", "prometheus-node-exporter")
-UPSTREAM_NAMES = {"prometheus-alertmanager": "alertmanager", "prometheus-node-exporter": "node_exporter"}
+os.environ["PATH"] = os.pathsep.join(
+    [os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"]
+)
+PEER_PROGRAMS = (
+    "prometheus",
+    "promtool",
+    "prometheus-alertmanager",
+    "amtool",
+    "prometheus-node-exporter",
+)
+UPSTREAM_NAMES = {
+    "prometheus-alertmanager": "alertmanager",
+    "prometheus-node-exporter": "node_exporter",
+}
 
 
 def skip_missing(program):
@@ -88,6 +102,7 @@ def _die_with_parent():
 
 class Process:
     """A child with its output in a file. It is killed when the test ends, however it ends; if it is shared, with the last one."""
+
     shared = False
 
     def __init__(self, argv, name="process", env=None, cwd=None, pass_fds=(), preexec=None):
@@ -102,8 +117,16 @@ class Process:
                 preexec()
 
         with open(self.log, "wb") as out:
-            self.p = subprocess.Popen(self.argv, stdout=out, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL, env=full,
-                                      cwd=cwd, pass_fds=pass_fds, preexec_fn=before)
+            self.p = subprocess.Popen(
+                self.argv,
+                stdout=out,
+                stderr=subprocess.STDOUT,
+                stdin=subprocess.DEVNULL,
+                env=full,
+                cwd=cwd,
+                pass_fds=pass_fds,
+                preexec_fn=before,
+            )
         self.pid = self.p.pid
         _processes.append(self)
 
@@ -165,7 +188,9 @@ def call(port, method, path, body=None, headers=None, timeout=20, host="127.0.0.
         if isinstance(body, (dict, list)):
             body = json.dumps(body)
             sent.setdefault("Content-Type", "application/json")
-        connection.request(method, path, body=body.encode() if isinstance(body, str) else body, headers=sent)
+        connection.request(
+            method, path, body=body.encode() if isinstance(body, str) else body, headers=sent
+        )
         answer = connection.getresponse()
         return answer.status, {k.lower(): v for k, v in answer.getheaders()}, answer.read()
     finally:
@@ -191,22 +216,42 @@ def wait_for(what, condition, deadline=15.0, every=0.02):
         except (OSError, http.client.HTTPException, AssertionError, ValueError, KeyError) as e:
             problem = e
         time.sleep(every)
-    raise AssertionError(f"not within {deadline:g} s: {what}" + (f" ({problem})" if problem else ""))
+    raise AssertionError(
+        f"not within {deadline:g} s: {what}" + (f" ({problem})" if problem else "")
+    )
 
 
 class Server(Process):
     """tocsin, or Debian's prometheus-alertmanager when `binary` says so."""
 
-    def __init__(self, config, storage=None, port=None, cluster="", extra=(), binary=None, name="tocsin", env=None,
-                 wait=True, preexec=None, pass_fds=()):
+    def __init__(
+        self,
+        config,
+        storage=None,
+        port=None,
+        cluster="",
+        extra=(),
+        binary=None,
+        name="tocsin",
+        env=None,
+        wait=True,
+        preexec=None,
+        pass_fds=(),
+    ):
         self.folder = storage or scratch()
         self.config_path = os.path.join(self.folder, "config.yml")
         with open(self.config_path, "w", encoding="utf-8") as f:
             f.write(config)
         self.port = port or free_port()
         self.storage = os.path.join(self.folder, "data")
-        argv = [binary or TOCSIN, f"--config.file={self.config_path}", f"--storage.path={self.storage}",
-                f"--web.listen-address=127.0.0.1:{self.port}", f"--cluster.listen-address={cluster}", *extra]
+        argv = [
+            binary or TOCSIN,
+            f"--config.file={self.config_path}",
+            f"--storage.path={self.storage}",
+            f"--web.listen-address=127.0.0.1:{self.port}",
+            f"--cluster.listen-address={cluster}",
+            *extra,
+        ]
         super().__init__(argv, name=name, env=env, preexec=preexec, pass_fds=pass_fds)
         if wait:
             self.wait_ready()
@@ -216,6 +261,7 @@ class Server(Process):
             if not self.alive():
                 raise SystemExit(f"{self.name} ended: {self.output()[-2000:]}")
             return call(self.port, "GET", "/-/ready", timeout=2)[0] == 200
+
         wait_for(f"{self.name} ready", ready, deadline)
 
 
@@ -288,9 +334,15 @@ def post_alerts(port, *alerts):
 def silence(matchers, comment="c", starts=None, ends=None, author="e2e"):
     """The body of a silence; matchers: {name: value}, all by equality."""
     now = time.time()
-    return {"matchers": [{"name": n, "value": v, "isRegex": False, "isEqual": True} for n, v in matchers.items()],
-            "startsAt": rfc3339(now if starts is None else starts), "endsAt": rfc3339(now + 3600 if ends is None else ends),
-            "createdBy": author, "comment": comment}
+    return {
+        "matchers": [
+            {"name": n, "value": v, "isRegex": False, "isEqual": True} for n, v in matchers.items()
+        ],
+        "startsAt": rfc3339(now if starts is None else starts),
+        "endsAt": rfc3339(now + 3600 if ends is None else ends),
+        "createdBy": author,
+        "comment": comment,
+    }
 
 
 def post_silence(port, body):
@@ -306,10 +358,21 @@ def rfc3339(t):
 def run(argv, stdin=None, timeout=60, env=None, cwd=None):
     full = dict(os.environ)
     full.update(env or {})
-    done = subprocess.run(command_line(argv), input=stdin.encode() if isinstance(stdin, str) else stdin,
-                          stdin=subprocess.DEVNULL if stdin is None else None, stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, timeout=timeout, env=full, cwd=cwd)
-    return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    done = subprocess.run(
+        command_line(argv),
+        input=stdin.encode() if isinstance(stdin, str) else stdin,
+        stdin=subprocess.DEVNULL if stdin is None else None,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        timeout=timeout,
+        env=full,
+        cwd=cwd,
+    )
+    return (
+        done.returncode,
+        done.stdout.decode("utf-8", "replace"),
+        done.stderr.decode("utf-8", "replace"),
+    )
 
 
 def recent_output():

@@ -1,5 +1,6 @@
 """The chart and the overlays in their shapes: they render, their parts fit together, and every container starts with its own arguments and
 configuration. Needs helm; ./dev setup has it from conda-forge."""
+
 import functools
 import json
 import os
@@ -8,17 +9,35 @@ import shutil
 
 import deploy_test
 from deploy_test import Reader, only
-from harness import ROOT, TOCSIN, TOCSINCTL, Process, Server, call, free_port, get_json, run, scratch, skip_missing, wait_for
+from harness import (
+    ROOT,
+    TOCSIN,
+    TOCSINCTL,
+    Process,
+    Server,
+    call,
+    free_port,
+    get_json,
+    run,
+    scratch,
+    skip_missing,
+    wait_for,
+)
 
 CHART = os.path.join(ROOT, "deploy", "helm", "tocsin")
-SHAPES = {"alerts": [], "single": ["--set", "replicas=1,externalURL=https://ops.example.com/alerts"]}
+SHAPES = {
+    "alerts": [],
+    "single": ["--set", "replicas=1,externalURL=https://ops.example.com/alerts"],
+}
 for _name in ("both", "bucket"):
     SHAPES[_name] = ["-f", os.path.join(ROOT, "deploy", "helm", "shapes", _name + ".yaml")]
 OVERLAYS = ["overlays/both", "overlays/bucket"]
 
 
 def helm(*argv):
-    program = shutil.which("helm", path=os.environ["PATH"] + ":" + os.path.join(ROOT, "build", "helm", "bin"))
+    program = shutil.which(
+        "helm", path=os.environ["PATH"] + ":" + os.path.join(ROOT, "build", "helm", "bin")
+    )
     if not program or not shutil.which("kubectl"):
         skip_missing("helm or kubectl")
     code, out, err = run([program, *argv], env={"HOME": scratch()})
@@ -32,7 +51,10 @@ def rendered(shape, *more):
     if shape in OVERLAYS:
         return deploy_test.rendered(shape)
     folder = scratch()
-    for name, text in (("all.yaml", helm("template", "t", CHART, *SHAPES[shape], *more)), ("kustomization.yaml", "resources: [all.yaml]\n")):
+    for name, text in (
+        ("all.yaml", helm("template", "t", CHART, *SHAPES[shape], *more)),
+        ("kustomization.yaml", "resources: [all.yaml]\n"),
+    ):
         with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
             f.write(text)
     code, out, err = run(["kubectl", "kustomize", folder], env={"HOME": scratch()})
@@ -53,22 +75,38 @@ def test_mounts_and_selectors_lead_somewhere():
         assert len(sets) == (4 if shape.endswith("bucket") else 1)
         for one in sets:
             pod = one["spec"]["template"]
-            volumes = {v["name"] for v in pod["spec"].get("volumes", [])} | {v["metadata"]["name"] for v in one["spec"].get("volumeClaimTemplates", [])}
-            assert {m["name"] for m in pod["spec"]["containers"][0].get("volumeMounts", [])} == volumes, shape
+            volumes = {v["name"] for v in pod["spec"].get("volumes", [])} | {
+                v["metadata"]["name"] for v in one["spec"].get("volumeClaimTemplates", [])
+            }
+            assert {
+                m["name"] for m in pod["spec"]["containers"][0].get("volumeMounts", [])
+            } == volumes, shape
             for v in pod["spec"].get("volumes", []):
                 assert "configMap" not in v or ("ConfigMap", v["configMap"]["name"]) in made
                 assert "secret" not in v or ("Secret", v["secret"]["secretName"]) in made
-            assert one["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+            assert (
+                one["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+            )
         for service in (d for d in documents if d["kind"] == "Service"):
-            chosen = [s for s in sets if service["spec"]["selector"].items() <= s["spec"]["template"]["metadata"]["labels"].items()]
+            chosen = [
+                s
+                for s in sets
+                if service["spec"]["selector"].items()
+                <= s["spec"]["template"]["metadata"]["labels"].items()
+            ]
             assert len(chosen) == 1, service["metadata"]["name"]
-            ports = {p["name"] for p in chosen[0]["spec"]["template"]["spec"]["containers"][0]["ports"]}
+            ports = {
+                p["name"] for p in chosen[0]["spec"]["template"]["spec"]["containers"][0]["ports"]
+            }
             assert {p["targetPort"] for p in service["spec"]["ports"]} <= ports
 
 
 def test_no_default_is_merged_into_what_the_operator_wrote():
     documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
-    assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {"route": {"receiver": "r"}, "receivers": [{"name": "r"}]}
+    assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {
+        "route": {"receiver": "r"},
+        "receivers": [{"name": "r"}],
+    }
     assert "limits" not in deploy_test.container_of(rendered("both"))["resources"]
 
 
@@ -81,14 +119,32 @@ def start(container, files):
             f.write(text)
 
     def here(argument):
-        argument = re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + folder + m[1], argument).replace("=/data", f"={folder}/data").replace("[$(POD_IP)]", "127.0.0.1")
+        argument = (
+            re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + folder + m[1], argument)
+            .replace("=/data", f"={folder}/data")
+            .replace("[$(POD_IP)]", "127.0.0.1")
+        )
         if "peer=" in argument or "endpoint=" in argument:
             return argument
-        return re.sub(r"=[\d.]*:(\d+)$", lambda m: "=127.0.0.1:%d" % ports.setdefault(int(m[1]), free_port()), argument)
+        return re.sub(
+            r"=[\d.]*:(\d+)$",
+            lambda m: "=127.0.0.1:%d" % ports.setdefault(int(m[1]), free_port()),
+            argument,
+        )
+
     os.makedirs(folder + "/data", exist_ok=True)
-    process = Process([TOCSIN, *(here(a) for a in container["args"])], name="pod", cwd=folder, env={"POD_NAME": "t-tocsin-0"})
+    process = Process(
+        [TOCSIN, *(here(a) for a in container["args"])],
+        name="pod",
+        cwd=folder,
+        env={"POD_NAME": "t-tocsin-0"},
+    )
     web = ports[next(p["containerPort"] for p in container["ports"] if p["name"] == "web")]
-    wait_for(f"{container['args'][0]} is ready", lambda: call(web, "GET", "/-/ready", timeout=2)[0] == 200, 30)
+    wait_for(
+        f"{container['args'][0]} is ready",
+        lambda: call(web, "GET", "/-/ready", timeout=2)[0] == 200,
+        30,
+    )
     assert process.stop() == 0, process.output()[-2000:]
 
 
@@ -107,15 +163,49 @@ def test_every_container_starts_with_its_arguments():
 
 
 def test_notifications_link_to_where_people_reach_the_pages():
-    assert "--web.external-url=https://ops.example.com/alerts" in deploy_test.container_of(rendered("single"))["args"]
+    assert (
+        "--web.external-url=https://ops.example.com/alerts"
+        in deploy_test.container_of(rendered("single"))["args"]
+    )
 
 
 def test_pods_are_scraped_by_their_annotations_under_their_names_while_they_run():
-    pods = [{"targets": [f"127.0.0.{n}"], "labels": {"__meta_kubernetes_" + name: value for name, value in {
-        "namespace": "shop", "pod_name": phase, "pod_phase": phase, "pod_annotation_prometheus_io_scrape": "true",
-        "pod_annotation_prometheus_io_port": "1", "pod_annotation_prometheus_io_path": "/stats"}.items()}} for n, phase in ((1, "Running"), (2, "Succeeded"))]
-    texts = [only(rendered(shape), "ConfigMap")["data"]["tocsin.yml"] for shape in ("both", "bucket", "overlays/both")]
-    for s in [Server(re.sub(r"kubernetes_sd_configs:.*?role: pod( }])?", "static_configs: " + json.dumps(pods), text, flags=re.S),
-                     extra=["--storage.tsdb.path=" + scratch()]) for text in texts]:
-        targets = wait_for("targets", lambda s=s: get_json(s.port, "/api/v1/targets")["data"]["activeTargets"], 30)
-        assert [(t["scrapeUrl"], t["labels"].get("namespace"), t["labels"].get("pod")) for t in targets] == [("http://127.0.0.1:1/stats", "shop", "Running")]
+    pods = [
+        {
+            "targets": [f"127.0.0.{n}"],
+            "labels": {
+                "__meta_kubernetes_" + name: value
+                for name, value in {
+                    "namespace": "shop",
+                    "pod_name": phase,
+                    "pod_phase": phase,
+                    "pod_annotation_prometheus_io_scrape": "true",
+                    "pod_annotation_prometheus_io_port": "1",
+                    "pod_annotation_prometheus_io_path": "/stats",
+                }.items()
+            },
+        }
+        for n, phase in ((1, "Running"), (2, "Succeeded"))
+    ]
+    texts = [
+        only(rendered(shape), "ConfigMap")["data"]["tocsin.yml"]
+        for shape in ("both", "bucket", "overlays/both")
+    ]
+    for s in [
+        Server(
+            re.sub(
+                r"kubernetes_sd_configs:.*?role: pod( }])?",
+                "static_configs: " + json.dumps(pods),
+                text,
+                flags=re.S,
+            ),
+            extra=["--storage.tsdb.path=" + scratch()],
+        )
+        for text in texts
+    ]:
+        targets = wait_for(
+            "targets", lambda s=s: get_json(s.port, "/api/v1/targets")["data"]["activeTargets"], 30
+        )
+        assert [
+            (t["scrapeUrl"], t["labels"].get("namespace"), t["labels"].get("pod")) for t in targets
+        ] == [("http://127.0.0.1:1/stats", "shop", "Running")]

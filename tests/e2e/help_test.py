@@ -1,4 +1,5 @@
 """Checks that the help of both programs is complete and that its examples are valid command lines."""
+
 import pathlib
 import re
 import shlex
@@ -23,7 +24,9 @@ def check_page(program, path, page, directory):
     assert re.fullmatch(r"[A-Z].*\.", summary), f"{name} {path}: no one-line summary"
 
     examples = sections(page, "Examples")
-    assert any(set(path) <= set(shlex.split(line)) for line in examples), f"{name} {path}: no example"
+    assert any(set(path) <= set(shlex.split(line)) for line in examples), (
+        f"{name} {path}: no example"
+    )
     for line in examples:
         words = shlex.split(re.split(r" [|<>] ", line)[0])
         assert words[0] == name, line
@@ -31,7 +34,9 @@ def check_page(program, path, page, directory):
             (directory / file).touch()
 
         # With --help the command line is parsed completely, but the command does not run.
-        code, _, errors = run([program, *words[1:], "--help"], cwd=directory, env={"HOME": str(directory)})
+        code, _, errors = run(
+            [program, *words[1:], "--help"], cwd=directory, env={"HOME": str(directory)}
+        )
         assert code == 0, f"{line}: {errors}"
 
 
@@ -44,7 +49,9 @@ def test_every_tocsinctl_command_has_valid_examples(tmp_path):
         check_page(TOCSINCTL, path, page, tmp_path)
 
 
-@pytest.mark.parametrize("path", [[], *([name] for name in COMPONENTS)], ids=["server", *COMPONENTS])
+@pytest.mark.parametrize(
+    "path", [[], *([name] for name in COMPONENTS)], ids=["server", *COMPONENTS]
+)
 def test_server_help_has_topics_and_valid_examples(path, tmp_path):
     page = run([TOCSIN, *path, "--help"])[1]
     check_page(TOCSIN, path, page, tmp_path)

@@ -1,4 +1,5 @@
 """Bad configurations, bad requests and bad clients: a clear answer to each, and afterwards the server is as it was. Seeded."""
+
 import random
 import struct
 import urllib.parse
@@ -63,9 +64,52 @@ receivers:
   jira_configs: [{api_url: 'https://j.example.org', project: P, issue_type: Bug, http_config: {authorization: {credentials: c}}}]
 templates: []
 """
-PIECES = ["null", "~", "{}", "[]", "-1", "1e999", "99999999999999999999", "!!binary x", "&a", "*a", "<<: *a", "'", '"', "\t", "%", "|",
-          ">", "? ", "- ", ": ", "{", "}", "[", "]", "5y", "0s", "1.5h", "\x00", "\u2028", "\xff", "{{ .Nope }}", "{{ if }}",
-          "{{ range", "(", "a" * 5000, "yes", "0x10", "2020-01-01", "#", "---\n", "...\n", "!!map", "[[[[[[", "{a: {a: {a: "]
+PIECES = [
+    "null",
+    "~",
+    "{}",
+    "[]",
+    "-1",
+    "1e999",
+    "99999999999999999999",
+    "!!binary x",
+    "&a",
+    "*a",
+    "<<: *a",
+    "'",
+    '"',
+    "\t",
+    "%",
+    "|",
+    ">",
+    "? ",
+    "- ",
+    ": ",
+    "{",
+    "}",
+    "[",
+    "]",
+    "5y",
+    "0s",
+    "1.5h",
+    "\x00",
+    "\u2028",
+    "\xff",
+    "{{ .Nope }}",
+    "{{ if }}",
+    "{{ range",
+    "(",
+    "a" * 5000,
+    "yes",
+    "0x10",
+    "2020-01-01",
+    "#",
+    "---\n",
+    "...\n",
+    "!!map",
+    "[[[[[[",
+    "{a: {a: {a: ",
+]
 
 
 def mutated(text, rng):
@@ -83,14 +127,14 @@ def mutated(text, rng):
             lines[i] = line.lstrip(" ")
         elif kind == 4 and line:
             at = rng.randrange(len(line))
-            lines[i] = line[:at] + chr(rng.randrange(1, 256)) + line[at + 1:]
+            lines[i] = line[:at] + chr(rng.randrange(1, 256)) + line[at + 1 :]
         elif kind == 5:
             at = rng.randrange(len(line) + 1)
             lines[i] = line[:at] + rng.choice(PIECES) + line[at:]
         elif kind == 6 and ":" in line:
             lines[i] = line.partition(":")[0] + ": " + rng.choice(PIECES)
         elif kind == 7:
-            lines = lines[:max(1, i)]
+            lines = lines[: max(1, i)]
         else:
             j = rng.randrange(len(lines))
             lines[i], lines[j] = lines[j], lines[i]
@@ -101,7 +145,7 @@ def mutated(text, rng):
 def no_sanitizer_spoke(process):
     text = process.output()
     for sign in ("runtime error", "AddressSanitizer", "LeakSanitizer", "ASSERT", "assertion"):
-        assert sign not in text, text[text.index(sign) - 200:][:3000]
+        assert sign not in text, text[text.index(sign) - 200 :][:3000]
 
 
 class Canary:
@@ -109,18 +153,33 @@ class Canary:
 
     def __init__(self, port):
         self.port = port
-        post_alerts(port, alert("Canary", {"text": "a" * 3000 + "!"}, {"k": "v"}, ends=2_000_000_000))
-        self.silence = post_silence(port, silence({"zz": "nothing"}, comment="canary", ends=2_000_000_000))
+        post_alerts(
+            port, alert("Canary", {"text": "a" * 3000 + "!"}, {"k": "v"}, ends=2_000_000_000)
+        )
+        self.silence = post_silence(
+            port, silence({"zz": "nothing"}, comment="canary", ends=2_000_000_000)
+        )
 
     def sings(self):
         assert call(self.port, "GET", "/-/healthy")[0] == 200
         found = get_json(self.port, "/api/v2/alerts?filter=alertname%3DCanary")
-        assert len(found) == 1 and found[0]["annotations"] == {"k": "v"} and found[0]["labels"]["text"] == "a" * 3000 + "!", found
-        assert found[0]["status"] == {"state": "active", "silencedBy": [], "inhibitedBy": [], "mutedBy": []}, found
+        assert (
+            len(found) == 1
+            and found[0]["annotations"] == {"k": "v"}
+            and found[0]["labels"]["text"] == "a" * 3000 + "!"
+        ), found
+        assert found[0]["status"] == {
+            "state": "active",
+            "silencedBy": [],
+            "inhibitedBy": [],
+            "mutedBy": [],
+        }, found
         kept = get_json(self.port, "/api/v2/silence/" + self.silence)
         assert kept["comment"] == "canary" and kept["status"]["state"] == "active", kept
         post_alerts(self.port, alert("After"))
-        wait_for("a normal alert", lambda: get_json(self.port, "/api/v2/alerts?filter=alertname%3DAfter"))
+        wait_for(
+            "a normal alert", lambda: get_json(self.port, "/api/v2/alerts?filter=alertname%3DAfter")
+        )
 
 
 # ---- configurations ----
@@ -138,14 +197,19 @@ def test_a_thousand_broken_configurations_are_judged_alike_by_check_config_and_r
             f.write(text)
     verdicts = {}
     for i in range(0, CONFIGS, 100):
-        code, out, err = run([TOCSINCTL, "check-config", *names[i:i + 100]], timeout=120)
-        assert code in (0, 1) and "runtime error" not in err and "Sanitizer" not in err, (code, err[-2000:])
+        code, out, err = run([TOCSINCTL, "check-config", *names[i : i + 100]], timeout=120)
+        assert code in (0, 1) and "runtime error" not in err and "Sanitizer" not in err, (
+            code,
+            err[-2000:],
+        )
         for part in out.split("Checking '")[1:]:
             name, _, rest = part.partition("'")
             verdicts[name] = rest.lstrip()
     assert len(verdicts) == CONFIGS
     failed = [n for n in names if verdicts[n].startswith("FAILED: ")]
-    assert all(len(verdicts[n].partition("FAILED: ")[2].strip()) > 5 for n in failed), "a failure without a text"
+    assert all(len(verdicts[n].partition("FAILED: ")[2].strip()) > 5 for n in failed), (
+        "a failure without a text"
+    )
     assert 0.3 * CONFIGS < len(failed) < CONFIGS, len(failed)
     server = Server(QUIET)
     canary = Canary(server.port)
@@ -174,21 +238,85 @@ def test_a_thousand_broken_configurations_are_judged_alike_by_check_config_and_r
 
 REQUESTS = 10_000
 CONNECTIONS = 4
-SEEDS = [("POST", "/api/v2/alerts", [alert("H", {"n": "1"}, {"a": "b"}, starts=1_700_000_000, ends=2_000_000_000)] * 2),
-         ("POST", "/api/v2/silences", silence({"zz": "v"}, starts=1_990_000_000, ends=2_000_000_000)),
-         ("GET", '/api/v2/alerts?filter=alertname%3D~"H.*"&active=true&receiver=none', None),
-         ("GET", '/api/v2/alerts/groups?filter=n!%3D"2"&muted=false', None), ("GET", "/api/v2/silences?filter=zz%3D%22v%22", None),
-         ("GET", "/api/v2/silence/00000000-0000-4000-8000-000000000000", None),
-         ("DELETE", "/api/v2/silence/00000000-0000-4000-8000-000000000000", None), ("GET", "/api/v2/status", None),
-         ("GET", "/api/v2/receivers", None), ("GET", "/metrics", None), ("GET", "/", None), ("GET", "/api/v1/alerts", None)]
-TOKENS = [b"{", b"}", b"[", b"]", b'"', b",", b":", b"null", b"1e999", b"-", b"\\u", b"\\ud800", b"\x00", b"tru", b"NaN", b"\xff", b"\xc0\x80",
-          b"[" * 3000, b'{"a":' * 2000, b"9" * 400, b'"labels":{}', b'""']
-VALUES = [None, 1, -1.5, True, [], {}, [[]], "x", "", {"a": None}, {"a": 1}, [None], 10 ** 400, [{"name": None}], "2024-02-30T00:00:00Z",
-          "9999-12-31T23:59:59.999999999+14:00", "a" * 20000, "(a+)+$", "\u0000", "\ud800"]
+SEEDS = [
+    (
+        "POST",
+        "/api/v2/alerts",
+        [alert("H", {"n": "1"}, {"a": "b"}, starts=1_700_000_000, ends=2_000_000_000)] * 2,
+    ),
+    ("POST", "/api/v2/silences", silence({"zz": "v"}, starts=1_990_000_000, ends=2_000_000_000)),
+    ("GET", '/api/v2/alerts?filter=alertname%3D~"H.*"&active=true&receiver=none', None),
+    ("GET", '/api/v2/alerts/groups?filter=n!%3D"2"&muted=false', None),
+    ("GET", "/api/v2/silences?filter=zz%3D%22v%22", None),
+    ("GET", "/api/v2/silence/00000000-0000-4000-8000-000000000000", None),
+    ("DELETE", "/api/v2/silence/00000000-0000-4000-8000-000000000000", None),
+    ("GET", "/api/v2/status", None),
+    ("GET", "/api/v2/receivers", None),
+    ("GET", "/metrics", None),
+    ("GET", "/", None),
+    ("GET", "/api/v1/alerts", None),
+]
+TOKENS = [
+    b"{",
+    b"}",
+    b"[",
+    b"]",
+    b'"',
+    b",",
+    b":",
+    b"null",
+    b"1e999",
+    b"-",
+    b"\\u",
+    b"\\ud800",
+    b"\x00",
+    b"tru",
+    b"NaN",
+    b"\xff",
+    b"\xc0\x80",
+    b"[" * 3000,
+    b'{"a":' * 2000,
+    b"9" * 400,
+    b'"labels":{}',
+    b'""',
+]
+VALUES = [
+    None,
+    1,
+    -1.5,
+    True,
+    [],
+    {},
+    [[]],
+    "x",
+    "",
+    {"a": None},
+    {"a": 1},
+    [None],
+    10**400,
+    [{"name": None}],
+    "2024-02-30T00:00:00Z",
+    "9999-12-31T23:59:59.999999999+14:00",
+    "a" * 20000,
+    "(a+)+$",
+    "\u0000",
+    "\ud800",
+]
 METHODS = ["GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "X" * 50]
-HEADERS = ["Accept: text/html", "Accept: " + "a/b," * 500, "X: " + "y" * 3000, "Origin: http://x", "Expect: 100-continue",
-           "Content-Encoding: gzip", "Authorization: Basic !!!", "Accept-Encoding: gzip;q=0.1", "Connection: upgrade",
-           "Range: bytes=0-99999999999999999999", "X-Http-Method-Override: DELETE", "Cookie: " + "a=b;" * 300]
+HEADERS = [
+    "Accept: text/html",
+    "Accept: " + "a/b," * 500,
+    "X: " + "y" * 3000,
+    "Origin: http://x",
+    "Expect: 100-continue",
+    "Content-Encoding: gzip",
+    "Authorization: Basic !!!",
+    "Accept-Encoding: gzip;q=0.1",
+    "Connection: upgrade",
+    "Range: bytes=0-99999999999999999999",
+    "X-Http-Method-Override: DELETE",
+    "Cookie: " + "a=b;" * 300,
+]
 
 
 def mutated_body(body, rng):
@@ -218,11 +346,51 @@ def mutated_path(path, rng):
     if kind == 0:
         return path[:at]
     if kind == 1:
-        return path[:at] + rng.choice(["%zz", "%", "%00", "%ff", "&", "?", "=", "//", "/../", "..%2f", ";", "x" * 3000, "&active=maybe"]) + path[at:]
+        return (
+            path[:at]
+            + rng.choice(
+                [
+                    "%zz",
+                    "%",
+                    "%00",
+                    "%ff",
+                    "&",
+                    "?",
+                    "=",
+                    "//",
+                    "/../",
+                    "..%2f",
+                    ";",
+                    "x" * 3000,
+                    "&active=maybe",
+                ]
+            )
+            + path[at:]
+        )
     if kind == 2:
-        return path + ("&" if "?" in path else "?") + "filter=" + urllib.parse.quote(rng.choice(
-            ['a=~"("', 'a=~"(a+)+$"', '{', '"' * 50, 'a="' + "\\" * 99 + '"', ",".join('a="b"' for _ in range(200)), "", "=", "a=", "é=~é",
-             'a=~"' + "(" * 900 + ")" * 900 + '"']), safe="")
+        return (
+            path
+            + ("&" if "?" in path else "?")
+            + "filter="
+            + urllib.parse.quote(
+                rng.choice(
+                    [
+                        'a=~"("',
+                        'a=~"(a+)+$"',
+                        "{",
+                        '"' * 50,
+                        'a="' + "\\" * 99 + '"',
+                        ",".join('a="b"' for _ in range(200)),
+                        "",
+                        "=",
+                        "a=",
+                        "é=~é",
+                        'a=~"' + "(" * 900 + ")" * 900 + '"',
+                    ]
+                ),
+                safe="",
+            )
+        )
     return path[:at] + chr(rng.randrange(33, 127)) + path[at:]
 
 
@@ -235,7 +403,13 @@ def request_text(rng):
     if rng.random() < 0.3:
         lines.append(rng.choice(HEADERS))
     if body is not None:
-        lines.append("Content-Type: " + rng.choice(["application/json"] * 8 + ["text/plain", "application/json; charset=" + "x" * 200, ""]))
+        lines.append(
+            "Content-Type: "
+            + rng.choice(
+                ["application/json"] * 8
+                + ["text/plain", "application/json; charset=" + "x" * 200, ""]
+            )
+        )
         lines.append(f"Content-Length: {len(body)}")
     return method, "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n" + (body or b"")
 
@@ -292,7 +466,11 @@ def talk(port, seed, count, problems, figures):
         fresh = talker.socket is None
         status, body = answer
         figures[status // 100] = figures.get(status // 100, 0) + 1
-        silent = method == "HEAD" or (status == 404 and b"/api/v2/silence/" in raw[:40]) or status in (204, 405, 301, 302)
+        silent = (
+            method == "HEAD"
+            or (status == 404 and b"/api/v2/silence/" in raw[:40])
+            or status in (204, 405, 301, 302)
+        )
         if status >= 500 and status != 501:
             problems.append(f"{status} {body[:100]!r} to {raw[:200]!r}")
         if status >= 400 and not body and not silent:
@@ -307,8 +485,14 @@ def test_ten_thousand_mutated_requests_are_answered_and_change_nothing():
     server = Server(QUIET, extra=["--web.get-concurrency=100"])
     canary = Canary(server.port)
     problems, figures = [], {}
-    threads = [threading.Thread(target=talk, args=(server.port, seed, REQUESTS // CONNECTIONS, problems, figures), daemon=True)
-               for seed in range(CONNECTIONS)]
+    threads = [
+        threading.Thread(
+            target=talk,
+            args=(server.port, seed, REQUESTS // CONNECTIONS, problems, figures),
+            daemon=True,
+        )
+        for seed in range(CONNECTIONS)
+    ]
     for t in threads:
         t.start()
     for t in threads:
@@ -327,20 +511,31 @@ def test_ten_thousand_mutated_requests_are_answered_and_change_nothing():
 POST = b"POST /api/v2/alerts HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
 CHUNKED = POST + b"Transfer-Encoding: chunked\r\n\r\n"
 STALLED = {
-    "nothing at all": b"", "half a request line": b"GET /api", "half the headers": b"GET / HTTP/1.1\r\nHost: x\r\nX-",
-    "no body": POST + b"Content-Length: 10\r\n\r\n", "half a body": POST + b"Content-Length: 10\r\n\r\n[{",
-    "no chunk": CHUNKED, "half a chunk": CHUNKED + b"100\r\n[{", "half a chunk size": CHUNKED + b"1", "no last chunk": CHUNKED + b"2\r\n[]\r\n",
+    "nothing at all": b"",
+    "half a request line": b"GET /api",
+    "half the headers": b"GET / HTTP/1.1\r\nHost: x\r\nX-",
+    "no body": POST + b"Content-Length: 10\r\n\r\n",
+    "half a body": POST + b"Content-Length: 10\r\n\r\n[{",
+    "no chunk": CHUNKED,
+    "half a chunk": CHUNKED + b"100\r\n[{",
+    "half a chunk size": CHUNKED + b"1",
+    "no last chunk": CHUNKED + b"2\r\n[]\r\n",
     "no end of the trailers": CHUNKED + b"2\r\n[]\r\n0\r\nA: b\r\n",
-    "half a refused body": b"POST /nowhere HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n" + b"x" * 500,
+    "half a refused body": b"POST /nowhere HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n"
+    + b"x" * 500,
     "a TLS hello": b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
 }
 BROKEN = {
-    "a bad chunk size": CHUNKED + b"zz\r\n[]\r\n", "a huge chunk size": CHUNKED + b"ffffffffffffffff\r\nx\r\n",
+    "a bad chunk size": CHUNKED + b"zz\r\n[]\r\n",
+    "a huge chunk size": CHUNKED + b"ffffffffffffffff\r\nx\r\n",
     "a giant header": b"GET / HTTP/1.1\r\nHost: x\r\nX: " + b"x" * (1 << 20) + b"\r\n\r\n",
-    "very many headers": b"GET / HTTP/1.1\r\nHost: x\r\n" + b"".join(b"X%d: y\r\n" % i for i in range(20000)) + b"\r\n",
+    "very many headers": b"GET / HTTP/1.1\r\nHost: x\r\n"
+    + b"".join(b"X%d: y\r\n" % i for i in range(20000))
+    + b"\r\n",
     "a giant request line": b"GET /" + b"x" * (1 << 20) + b" HTTP/1.1\r\nHost: x\r\n\r\n",
     "a body too large": POST + b"Content-Length: 99999999\r\n\r\n" + b" " * 100000,
-    "a length too large": POST + b"Content-Length: 99999999999999999999999\r\n\r\n[]", "a negative length": POST + b"Content-Length: -1\r\n\r\n[]",
+    "a length too large": POST + b"Content-Length: 99999999999999999999999\r\n\r\n[]",
+    "a negative length": POST + b"Content-Length: -1\r\n\r\n[]",
     "noise": b"\x00\x01\x02\xff" * 5000,
 }
 SECONDS = 20
@@ -365,9 +560,13 @@ def seconds_until_end(s, began):
 
 
 def test_every_bad_client_is_ended_within_20_s():
-    server = Server(QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"})
+    server = Server(
+        QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"}
+    )
     canary = Canary(server.port)
-    post_alerts(server.port, *[alert(f"Big{i}", annotations={"t": "x" * 20000}) for i in range(400)])
+    post_alerts(
+        server.port, *[alert(f"Big{i}", annotations={"t": "x" * 20000}) for i in range(400)]
+    )
 
     def descriptors():
         return len(os.listdir(f"/proc/{server.pid}/fd"))
@@ -375,6 +574,7 @@ def test_every_bad_client_is_ended_within_20_s():
     def resident_mb():
         with open(f"/proc/{server.pid}/status", encoding="ascii") as f:
             return next(int(l.split()[1]) // 1024 for l in f if l.startswith("VmRSS"))
+
     get_json(server.port, "/api/v2/alerts")
     base, base_mb = descriptors(), resident_mb()
     took, lock = {}, threading.Lock()
@@ -398,10 +598,19 @@ def test_every_bad_client_is_ended_within_20_s():
         with lock:
             took[name] = seconds
         s.close()
+
     jobs = [(name, raw) for name, raw in {**STALLED, **BROKEN}.items()]
-    jobs += [(name + ", then closes its side", raw, True) for name, raw in {**STALLED, **BROKEN}.items()]
-    jobs += [("headers by the byte", b"GET / HTTP/1.1\r\nHost: x\r\nX: ", False, b"y"),
-             ("an answered request, then closes its side", b"GET /-/healthy HTTP/1.1\r\nHost: x\r\n\r\n", True)]
+    jobs += [
+        (name + ", then closes its side", raw, True) for name, raw in {**STALLED, **BROKEN}.items()
+    ]
+    jobs += [
+        ("headers by the byte", b"GET / HTTP/1.1\r\nHost: x\r\nX: ", False, b"y"),
+        (
+            "an answered request, then closes its side",
+            b"GET /-/healthy HTTP/1.1\r\nHost: x\r\n\r\n",
+            True,
+        ),
+    ]
     threads = [threading.Thread(target=watch, args=job, daemon=True) for job in jobs]
     deaf = [dial(server.port, 2048) for _ in range(10)]
     for s in deaf:
@@ -422,7 +631,11 @@ def test_every_bad_client_is_ended_within_20_s():
     assert not quick, f"a client that has closed its side is not waited for: {quick}"
     assert slowest < 1.5, f"/-/healthy took {slowest:.1f} s meanwhile"
     # Those that do not read see no end: the server's descriptors tell. Their time began when their answers had filled the sockets.
-    wait_for("no descriptor is left over", lambda: descriptors() <= base + 4, SECONDS + 10 - (time.monotonic() - began))
+    wait_for(
+        "no descriptor is left over",
+        lambda: descriptors() <= base + 4,
+        SECONDS + 10 - (time.monotonic() - began),
+    )
     for s in deaf:
         s.close()
     assert resident_mb() - base_mb < 300, (base_mb, resident_mb())
@@ -439,10 +652,14 @@ def test_clients_that_reset_leave_nothing_behind():
     whole = POST + b"Content-Length: 2\r\n\r\n[]"
     for _ in range(500):
         s = dial(server.port)
-        s.sendall(whole[:rng.randrange(len(whole) + 1)])
+        s.sendall(whole[: rng.randrange(len(whole) + 1)])
         s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         s.close()
-    wait_for("no descriptor is left over", lambda: len(os.listdir(f"/proc/{server.pid}/fd")) <= base + 2, 20)
+    wait_for(
+        "no descriptor is left over",
+        lambda: len(os.listdir(f"/proc/{server.pid}/fd")) <= base + 2,
+        20,
+    )
     canary.sings()
     assert server.stop() == 0
     no_sanitizer_spoke(server)

@@ -1,4 +1,5 @@
 """What a node costs that has nothing to do."""
+
 import pytest
 
 from harness import *
@@ -26,6 +27,7 @@ def test_an_idle_node_is_small_and_sleeps():
             with open(f"/proc/{server.pid}/task/{task}/status", encoding="ascii") as f:
                 total += int(next(line.split()[1] for line in f if line.startswith("voluntary")))
         return total
+
     before = wakeups()
     time.sleep(4)
     assert wakeups() - before <= 12, f"{wakeups() - before} wake-ups in 4 s"

@@ -1,5 +1,6 @@
 """deploy/Dockerfile is built by podman, and its images are run. No registry is asked: a fresh Debian stands in for debian:12-slim, and
 borrows this machine's certificate authorities and compiler cache. The layers are kept in build/systems."""
+
 import contextlib
 import functools
 import shlex
@@ -21,13 +22,14 @@ HOME = os.path.join(KEPT, "podman")
 SETTINGS = {
     "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{HOME}/layers"\nrunroot = "/run/storage"\n',
     "CONTAINERS_CONF": '[containers]\ncgroups = "disabled"\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]\n'
-                       '[engine]\nruntime = "crun"\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\nlock_type = "file"\n'
-                       '[network]\nnetwork_config_dir = "/run/networks"\n',
+    '[engine]\nruntime = "crun"\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\nlock_type = "file"\n'
+    '[network]\nnetwork_config_dir = "/run/networks"\n',
 }
 
 
 def in_private_namespaces(test):
     """Runs the test in a second pytest process that has its own cgroup, PID and mount namespaces."""
+
     @functools.wraps(test)
     def wrapper():
         if "TOCSIN_PRIVATE_NAMESPACES" in os.environ:
@@ -36,9 +38,13 @@ def in_private_namespaces(test):
             require_program(program)
         if run([*APART, "true"])[0] != 0:
             pytest.skip("cgroup namespaces need root")
-        code, out, err = run([*APART, sys.executable, "-m", "pytest", f"{__file__}::{test.__name__}"],
-                             env={"TOCSIN_PRIVATE_NAMESPACES": "1"}, timeout=3600)
+        code, out, err = run(
+            [*APART, sys.executable, "-m", "pytest", f"{__file__}::{test.__name__}"],
+            env={"TOCSIN_PRIVATE_NAMESPACES": "1"},
+            timeout=3600,
+        )
         assert code == 0 and "1 passed" in out, out + err
+
     return wrapper
 
 
@@ -53,10 +59,23 @@ podman = functools.partial(must, "podman")
 
 def compiler_cache():
     """Arguments that lend ours to a build. What was compiled here under a base_dir is found, if the locale is the same."""
-    folder, size = (must("ccache", "--get-config", key).strip() for key in ("cache_dir", "max_size"))
-    variables = ["CCACHE_DIR=/ccache", "CCACHE_BASEDIR=/src", "CCACHE_NOHASHDIR=1", "CCACHE_MAXSIZE=" + size,
-                 *(f"{name}={value}" for name, value in os.environ.items() if name.startswith(("LANG", "LC_")))]
-    System("/run").write("/ccache", f'#!/bin/sh\n{shlex.join(["export", *variables])}\nexec /usr/bin/ccache "$@"\n')
+    folder, size = (
+        must("ccache", "--get-config", key).strip() for key in ("cache_dir", "max_size")
+    )
+    variables = [
+        "CCACHE_DIR=/ccache",
+        "CCACHE_BASEDIR=/src",
+        "CCACHE_NOHASHDIR=1",
+        "CCACHE_MAXSIZE=" + size,
+        *(
+            f"{name}={value}"
+            for name, value in os.environ.items()
+            if name.startswith(("LANG", "LC_"))
+        ),
+    ]
+    System("/run").write(
+        "/ccache", f'#!/bin/sh\n{shlex.join(["export", *variables])}\nexec /usr/bin/ccache "$@"\n'
+    )
     os.chmod("/run/ccache", 0o755)
     return [f"--volume={folder}:/ccache", "--volume=/run/ccache:/usr/local/bin/ccache:ro"]
 
@@ -70,10 +89,26 @@ def builder():
         os.environ[variable] = "/run/" + variable
     if run(["podman", "image", "exists", BASE])[0] != 0:
         with subprocess.Popen(["tar", "-C", debian.root, "-c", "."], stdout=subprocess.PIPE) as tar:
-            podman("import", "--change=ENV NODE_EXTRA_CA_CERTS=/authorities.pem", "-", BASE, stdin=tar.stdout)
+            podman(
+                "import",
+                "--change=ENV NODE_EXTRA_CA_CERTS=/authorities.pem",
+                "-",
+                BASE,
+                stdin=tar.stdout,
+            )
     authorities = os.path.realpath(ssl.get_default_verify_paths().cafile)
-    return ["build", "-f", "deploy/Dockerfile", "--ignorefile=deploy/Dockerfile.dockerignore", "--format=docker", "--pull=never",
-            "--isolation=chroot", "--build-arg=REVISION=0123abc", f"--volume={authorities}:/authorities.pem:ro", *compiler_cache()]
+    return [
+        "build",
+        "-f",
+        "deploy/Dockerfile",
+        "--ignorefile=deploy/Dockerfile.dockerignore",
+        "--format=docker",
+        "--pull=never",
+        "--isolation=chroot",
+        "--build-arg=REVISION=0123abc",
+        f"--volume={authorities}:/authorities.pem:ro",
+        *compiler_cache(),
+    ]
 
 
 @functools.cache
@@ -86,11 +121,25 @@ def image(tag, *options):
 def container(tag, port, *options):
     """The image without a command, and with no more than a careful operator grants; yields its `docker exec`."""
     net = Network(NET, 1)  # as upstream, it wants a private address
-    name = podman("run", "--detach", "--network=host", "--read-only", "--read-only-tmpfs=false", "--cap-drop=all", *options, tag,
-                  preexec_fn=lambda: enter(net.spaces[0])).strip()
+    name = podman(
+        "run",
+        "--detach",
+        "--network=host",
+        "--read-only",
+        "--read-only-tmpfs=false",
+        "--cap-drop=all",
+        *options,
+        tag,
+        preexec_fn=lambda: enter(net.spaces[0]),
+    ).strip()
     try:
         execute = functools.partial(podman, "exec", name)
-        wait_for("ready", lambda: execute("tocsinctl", "check", "ready", f"--url=localhost:{port}") is not None, 60, 0.5)
+        wait_for(
+            "ready",
+            lambda: execute("tocsinctl", "check", "ready", f"--url=localhost:{port}") is not None,
+            60,
+            0.5,
+        )
         yield execute
         podman("stop", "--time=60", name)
         assert podman("inspect", "--format={{.State.ExitCode}}", name) == "0\n"
@@ -106,10 +155,16 @@ def container(tag, port, *options):
 
 @in_private_namespaces
 def test_the_steps_of_the_dockerfile_make_a_small_image_that_runs():
-    for tag, port, tool in ((image("tocsin"), 9093, "amtool"), (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool")):
+    for tag, port, tool in (
+        (image("tocsin"), 9093, "amtool"),
+        (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool"),
+    ):
         said = json.loads(podman("inspect", tag))[0]
         print(f"     {tag}: {said['Size'] / 1e6:.2f} MB")
-        assert said["Size"] < IMAGE_BYTES_MAX and said["Labels"]["org.opencontainers.image.revision"] == "0123abc"
+        assert (
+            said["Size"] < IMAGE_BYTES_MAX
+            and said["Labels"]["org.opencontainers.image.revision"] == "0123abc"
+        )
         for user in ([], ["--user=1000:2000"]):
             with container(tag, port, *user) as execute:
                 assert "0123abc" in execute(tool, "--version")
@@ -121,18 +176,41 @@ def test_the_compose_file_of_the_page_notifies_and_keeps_its_silences():
     image("tocsin")
     with contextlib.closing(Network(NET, 1)) as net:
         project, sink = System(scratch()), Sink(host=NET + ".1")
-        project.write("/compose.yaml", blocks(os.path.join(ROOT, "docs", "install", "compose.md"), "yaml")[0])
-        project.write("/config.yml", f"route: {{receiver: r, group_wait: 0s}}\nreceivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n")
+        project.write(
+            "/compose.yaml", blocks(os.path.join(ROOT, "docs", "install", "compose.md"), "yaml")[0]
+        )
+        project.write(
+            "/config.yml",
+            f"route: {{receiver: r, group_wait: 0s}}\nreceivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n",
+        )
         on_host = functools.partial(must, cwd=project.root, preexec_fn=lambda: enter(net.spaces[0]))
         compose = functools.partial(on_host, "podman-compose", "-p", "page")
-        amtool = functools.partial(podman, "exec", "page_alertmanager_1", "amtool", "--alertmanager.url=http://localhost:9093")
+        amtool = functools.partial(
+            podman,
+            "exec",
+            "page_alertmanager_1",
+            "amtool",
+            "--alertmanager.url=http://localhost:9093",
+        )
 
         def up():
             compose("up", "--detach")
-            wait_for("healthy", lambda: podman("healthcheck", "run", "page_alertmanager_1") == "", 60, 0.5)
+            wait_for(
+                "healthy",
+                lambda: podman("healthcheck", "run", "page_alertmanager_1") == "",
+                60,
+                0.5,
+            )
+
         try:
             up()
-            on_host(os.path.abspath(TOCSINCTL), "--alertmanager.url=http://127.0.0.1:9093", "alert", "add", "DiskFull")
+            on_host(
+                os.path.abspath(TOCSINCTL),
+                "--alertmanager.url=http://127.0.0.1:9093",
+                "alert",
+                "add",
+                "DiskFull",
+            )
             wait_for("a notification", sink.bodies, 120)
             made = amtool("silence", "add", "DiskFull", "-c", "x")
             compose("down")
@@ -147,6 +225,13 @@ def test_the_compose_file_of_the_page_notifies_and_keeps_its_silences():
 def test_an_image_without_a_shell_is_probed_and_its_debug_variant_has_one():
     with container(image("tocsin:bare", "--build-arg=TOOLS="), 9093) as execute:
         execute("tocsinctl", "check", "healthy", "--url=localhost:9093")
-    assert sorted(os.listdir(podman("image", "mount", "tocsin:bare").strip() + "/bin")) == ["alertmanager", "amtool", "prometheus", "promtool"]
+    assert sorted(os.listdir(podman("image", "mount", "tocsin:bare").strip() + "/bin")) == [
+        "alertmanager",
+        "amtool",
+        "prometheus",
+        "promtool",
+    ]
     with container(image("tocsin:debug", "--build-arg=TOOLS=", "--target=debug"), 9093) as execute:
-        execute("sh", "-c", "grep -qF .debug_line /proc/1/exe")  # only of a process that lets itself be looked at
+        execute(
+            "sh", "-c", "grep -qF .debug_line /proc/1/exe"
+        )  # only of a process that lets itself be looked at

@@ -1,5 +1,6 @@
 """What is shipped works where nothing of it was before: the package in a fresh Debian 12 and, with --long, in the other systems that it
 is for. With --dist FOLDER it is the package of that release."""
+
 import platform
 
 import pytest
@@ -21,14 +22,31 @@ def test_two_users_build_on_one_machine():
     def inside():
         own_mounts()
         bind(tmp, "/tmp")
+
     for user in (1001, 1002):
         folder = f"{tmp}/{user}"
-        System(folder).write("/CMakeLists.txt", "project(p NONE)\nadd_custom_target(tocsin)\nadd_custom_target(tocsinctl)\n")
+        System(folder).write(
+            "/CMakeLists.txt",
+            "project(p NONE)\nadd_custom_target(tocsin)\nadd_custom_target(tocsinctl)\n",
+        )
         for name in ("dev", "CMakePresets.json"):
             shutil.copy(os.path.join(ROOT, name), folder)
         run(["chown", "-R", user, folder])
-        done = subprocess.run(["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", f"/tmp/{user}/dev", "build"],
-                              preexec_fn=inside, env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, timeout=300)
+        done = subprocess.run(
+            [
+                "setpriv",
+                f"--reuid={user}",
+                f"--regid={user}",
+                "--clear-groups",
+                f"/tmp/{user}/dev",
+                "build",
+            ],
+            preexec_fn=inside,
+            env={"PATH": os.environ["PATH"]},
+            capture_output=True,
+            text=True,
+            timeout=300,
+        )
         assert done.returncode == 0, done.stderr
 
 
@@ -36,16 +54,31 @@ def test_a_machine_with_only_a_public_address_is_told_the_flags_that_help():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
         pytest.skip("no network namespaces here")
-    argv = ["unshare", "--net", "sh", "-c", network, "sh", TOCSIN, f"--config.file={ROOT}/config/alertmanager.yml", "--storage.path=" + scratch()]
+    argv = [
+        "unshare",
+        "--net",
+        "sh",
+        "-c",
+        network,
+        "sh",
+        TOCSIN,
+        f"--config.file={ROOT}/config/alertmanager.yml",
+        "--storage.path=" + scratch(),
+    ]
     code, _, said = run(argv)
-    for flag, value in (("--cluster.listen-address=", ""), ("--cluster.advertise-address=", "11.0.0.1:9094")):
+    for flag, value in (
+        ("--cluster.listen-address=", ""),
+        ("--cluster.advertise-address=", "11.0.0.1:9094"),
+    ):
         assert code == 1 and flag in said, said
         server = Process([*argv, flag + value])
         wait_for("it listens", lambda: "Listening on" in server.output(), 60)
         server.kill()
 
 
-@pytest.mark.parametrize("name", [pytest.param(s, marks=[] if s == "debian_12" else pytest.mark.long) for s in SUITES])
+@pytest.mark.parametrize(
+    "name", [pytest.param(s, marks=[] if s == "debian_12" else pytest.mark.long) for s in SUITES]
+)
 def test_the_package_installs_and_leaves(name):
     system = fresh(name).copy()
     shutil.copy(package(), system.root + "/tocsin.deb")
@@ -53,14 +86,20 @@ def test_the_package_installs_and_leaves(name):
     system.install("systemd", "procps")  # a machine has them
     system.install("/tocsin.deb")
     assert system.must("tocsin", "--version").startswith("tocsin, version ")
-    assert "route" in system.must("tocsin", "--config.file=/etc/tocsin/tocsin.yml", "--config.check")
+    assert "route" in system.must(
+        "tocsin", "--config.file=/etc/tocsin/tocsin.yml", "--config.check"
+    )
     assert "SUCCESS" in system.must("tocsinctl", "check-config", "/etc/tocsin/tocsin.yml")
     assert "not found" not in system.must("ldd", "/usr/bin/tocsin", "/usr/bin/tocsinctl")
     assert system.must("dpkg", "--verify", "tocsin") == ""
-    assert "tocsin.service" not in system.must("systemd-analyze", "verify", "--man=no", "tocsin.service")
+    assert "tocsin.service" not in system.must(
+        "systemd-analyze", "verify", "--man=no", "tocsin.service"
+    )
     system.write("/etc/tocsin/tocsin.yml", "# mine\n", "a")
     system.install("--reinstall", "/tocsin.deb")
-    assert system.must("cat", "/etc/tocsin/tocsin.yml").endswith("# mine\n"), "an upgrade keeps the operator's file"
+    assert system.must("cat", "/etc/tocsin/tocsin.yml").endswith("# mine\n"), (
+        "an upgrade keeps the operator's file"
+    )
     system.must("apt-get", "purge", "-y", "-qq", "tocsin")
     left = system.must("find", "/", "-xdev", "-name", "*tocsin*", "-not", "-path", "/var/*")
     assert left == "/tocsin.deb\n", left
@@ -72,9 +111,16 @@ def test_notifications_go_out_by_the_libcurl_of_debian_13():
     root, folder = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
     with open(folder + "/tocsin", "w", encoding="utf-8") as f:
-        f.write(f'#!/bin/sh\nexec "{libraries}"/ld-linux* --library-path "{libraries}" "{os.path.abspath(TOCSIN)}" "$@"\n')
+        f.write(
+            f'#!/bin/sh\nexec "{libraries}"/ld-linux* --library-path "{libraries}" "{os.path.abspath(TOCSIN)}" "$@"\n'
+        )
     os.chmod(f.name, 0o755)
     for test in ("http_config_test.py", "email_test.py"):
-        code, out, err = run([sys.executable, "-m", "pytest", os.path.join(ROOT, "tests", "e2e", test)],
-                             env={"TOCSIN_BIN": folder}, timeout=900)
-        assert code == 0, [line[:200] for line in out.splitlines() if line.startswith("FAIL")] or err
+        code, out, err = run(
+            [sys.executable, "-m", "pytest", os.path.join(ROOT, "tests", "e2e", test)],
+            env={"TOCSIN_BIN": folder},
+            timeout=900,
+        )
+        assert code == 0, [
+            line[:200] for line in out.splitlines() if line.startswith("FAIL")
+        ] or err

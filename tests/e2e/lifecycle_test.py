@@ -1,4 +1,5 @@
 """The life of the process as its operator sees it: start, flags, listeners, signals, reload, shutdown, metrics."""
+
 import gzip
 import re
 import resource
@@ -44,16 +45,22 @@ def read_answer(connection):
 
 # ---- shutdown ----
 
+
 def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0():
     server = Server(QUIET)
     kept = post_silence(server.port, silence({"alertname": "Kept"}))
     body = json.dumps([alert("Late")]).encode()
     running = socket.create_connection(("127.0.0.1", server.port), timeout=20)
-    running.sendall(b"POST /api/v2/alerts HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(body)
-                    + body[:5])
+    running.sendall(
+        b"POST /api/v2/alerts HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+        % len(body)
+        + body[:5]
+    )
     idle = socket.create_connection(("127.0.0.1", server.port), timeout=20)
     idle.sendall(b"GET /-/healthy HTTP/1.1\r\nHost: x\r\n\r\n")
-    assert b"200 OK" in idle.recv(4096)  # the pool has turned since, so the other request is being read
+    assert b"200 OK" in idle.recv(
+        4096
+    )  # the pool has turned since, so the other request is being read
     server.signal(signal.SIGTERM)
     wait_for("the listener closes", lambda: refused(server.port), 5)
     assert read_answer(idle) == b"", "an idle connection ends"
@@ -64,10 +71,16 @@ def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0
     assert server.p.wait(20) == 0, server.output()[-800:]
     for line in ("Shutting down gracefully", "Received shutdown signal, exiting gracefully..."):
         assert line in server.output(), f"no line {line!r}"
-    files = {f: os.path.getsize(os.path.join(server.storage, f)) for f in os.listdir(server.storage)}
+    files = {
+        f: os.path.getsize(os.path.join(server.storage, f)) for f in os.listdir(server.storage)
+    }
     assert files.get("silences", 0) > 0 and "nflog" in files, files
-    assert sum(n for f, n in files.items() if f.startswith("journal")) < 4096, f"the journal is not folded: {files}"
-    assert not [f for f in files if "." in f and not f.startswith("journal.") and f != "tocsin.lock"], f"left-over temporary files: {files}"
+    assert sum(n for f, n in files.items() if f.startswith("journal")) < 4096, (
+        f"the journal is not folded: {files}"
+    )
+    assert not [
+        f for f in files if "." in f and not f.startswith("journal.") and f != "tocsin.lock"
+    ], f"left-over temporary files: {files}"
     again = Server(QUIET, storage=server.folder)
     assert [s["id"] for s in get_json(again.port, "/api/v2/silences")] == [kept]
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
@@ -81,21 +94,32 @@ def test_an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
     assert server.stop() == 0, server.output()[-800:]
     again = Server(CONFIG % sink.url, storage=server.folder)
     post_alerts(again.port, alert("Slow"), alert("Marker"))
-    wait_for("the marker", lambda: any(b["groupLabels"]["alertname"] == "Marker" for b in sink.bodies()))
+    wait_for(
+        "the marker", lambda: any(b["groupLabels"]["alertname"] == "Marker" for b in sink.bodies())
+    )
     names = [b["groupLabels"]["alertname"] for b in sink.bodies()]
     assert names.count("Slow") == 1, names
 
 
 def test_an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
     sink = Sink(delay=60)
-    server = Server(CONFIG % sink.url, extra=["--config.auto-reload", "--config.auto-reload-interval=1s", f"--storage.tsdb.path={scratch()}"])
+    server = Server(
+        CONFIG % sink.url,
+        extra=[
+            "--config.auto-reload",
+            "--config.auto-reload-interval=1s",
+            f"--storage.tsdb.path={scratch()}",
+        ],
+    )
     post_alerts(server.port, alert("Hangs"))
     wait_for("the attempt begins", lambda: sink.calls)
     began = time.monotonic()
     server.signal(signal.SIGTERM)
     wait_for("the listener closes", lambda: refused(server.port), 5)
     write(server.config_path, QUIET)  # too late: the rules have ended
-    assert server.p.wait(15) == 0 and "Loading configuration file" not in server.output(), server.output()[-800:]
+    assert server.p.wait(15) == 0 and "Loading configuration file" not in server.output(), (
+        server.output()[-800:]
+    )
     took = time.monotonic() - began
     assert 4 < took < 9, f"{took:.1f} s"
 
@@ -114,6 +138,7 @@ def test_a_second_sigterm_ends_it_at_once():
 
 
 # ---- reload ----
+
 
 def config_in_force(server):
     return get_json(server.port, "/api/v2/status")["config"]["original"]
@@ -137,11 +162,16 @@ def test_a_bad_reload_keeps_the_old_configuration_and_says_so():
     status, headers, body = call(server.port, "POST", "/-/reload")
     assert status == 500, status
     why = 'undefined receiver "nobody" used in route\n'
-    assert body.decode() == f"failed to reload config: {why}{server.config_path}: line 1: {why}", body
+    assert body.decode() == f"failed to reload config: {why}{server.config_path}: line 1: {why}", (
+        body
+    )
     assert headers["content-type"] == "text/plain; charset=utf-8", headers
     after = samples(server.port)
     assert after["alertmanager_config_last_reload_successful"] == 0
-    for name in ("alertmanager_config_hash", "alertmanager_config_last_reload_success_timestamp_seconds"):
+    for name in (
+        "alertmanager_config_hash",
+        "alertmanager_config_last_reload_success_timestamp_seconds",
+    ):
         assert after[name] == before[name], name
     assert "receiver: none" in config_in_force(server)
     lines = [l for l in server.output().splitlines() if "Loading configuration file failed" in l]
@@ -149,7 +179,9 @@ def test_a_bad_reload_keeps_the_old_configuration_and_says_so():
     post_alerts(server.port, alert("StillTaken"))
     write(server.config_path, "route: {receiver: none\n")
     server.signal(signal.SIGHUP)
-    wait_for("a second failure", lambda: server.output().count("Loading configuration file failed") == 2)
+    wait_for(
+        "a second failure", lambda: server.output().count("Loading configuration file failed") == 2
+    )
     os.unlink(server.config_path)
     status, _, body = call(server.port, "POST", "/-/reload")
     assert status == 500 and b"no such file or directory" in body, (status, body)
@@ -166,11 +198,19 @@ def test_certificates_that_cannot_be_used_are_refused_while_the_old_configuratio
     server = Server(QUIET, extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"])
     hook = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: 'http://x/', http_config: {tls_config: %s}}]}]\n"
     client = "url: 'http://127.0.0.1:1/', tls_config: %s"
-    shapes = [hook, QUIET + "remote_write: [{" + client + "}]\n", QUIET + "remote_read: [{" + client + "}]\n",
-              QUIET + "alerting: {alertmanagers: [{tls_config: %s}]}\n"]
+    shapes = [
+        hook,
+        QUIET + "remote_write: [{" + client + "}]\n",
+        QUIET + "remote_read: [{" + client + "}]\n",
+        QUIET + "alerting: {alertmanagers: [{tls_config: %s}]}\n",
+    ]
     for shape in shapes:
-        for tls in ("{ca: junk}", "{ca_file: absent.pem, insecure_skip_verify: true}", "{cert: junk, key: junk}",
-                    "{cert_file: absent.pem, key_file: absent.pem}"):
+        for tls in (
+            "{ca: junk}",
+            "{ca_file: absent.pem, insecure_skip_verify: true}",
+            "{cert: junk, key: junk}",
+            "{cert_file: absent.pem, key_file: absent.pem}",
+        ):
             write(server.config_path, shape % tls)
             status, _, body = call(server.port, "POST", "/-/reload")
             assert status == 500, (shape % tls, status, body)
@@ -184,8 +224,13 @@ def test_certificates_that_cannot_be_used_are_refused_while_the_old_configuratio
 def test_what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
     """A query log that cannot be opened leaves the old one as it is; far ends are named."""
     folder = scratch()
-    data, log = [f"--storage.path={folder}/alerts", f"--storage.tsdb.path={folder}/metrics"], f"{folder}/q.log"
-    server = Server(QUIET + f"global: {{query_log_file: {log}}}\n", extra=["--web.enable-lifecycle", data[1]])
+    data, log = (
+        [f"--storage.path={folder}/alerts", f"--storage.tsdb.path={folder}/metrics"],
+        f"{folder}/q.log",
+    )
+    server = Server(
+        QUIET + f"global: {{query_log_file: {log}}}\n", extra=["--web.enable-lifecycle", data[1]]
+    )
     lost = "tls_config: {ca_file: /nowhere/ca.pem}"
     write(folder + "/jobs.yml", "scrape_configs:\n- {job_name: a, scrape_interval: 5x}\n")
     for error, more in {
@@ -210,38 +255,88 @@ def test_what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
 def test_a_part_of_the_disk_bounds_the_store():
     folder = scratch()
     disk = os.statvfs(folder)
-    server = Server("storage: {tsdb: {retention: {percentage: 12.5}}}\n", extra=[f"--storage.tsdb.path={folder}/data"])
+    server = Server(
+        "storage: {tsdb: {retention: {percentage: 12.5}}}\n",
+        extra=[f"--storage.tsdb.path={folder}/data"],
+    )
     info = get_json(server.port, "/api/v1/status/runtimeinfo")["data"]
     assert info["storageRetention"] == "12.5%" and "." not in info["lastConfigTime"], info
     found = samples(server.port)
-    assert abs(found["prometheus_tsdb_retention_limit_bytes"] / (disk.f_blocks * disk.f_frsize / 8) - 1) < 1e-6, found
-    assert found["prometheus_tsdb_retention_limit_seconds"] == 0 and found["prometheus_tsdb_retention_limit_percentage"] == 12.5
+    assert (
+        abs(
+            found["prometheus_tsdb_retention_limit_bytes"] / (disk.f_blocks * disk.f_frsize / 8) - 1
+        )
+        < 1e-6
+    ), found
+    assert (
+        found["prometheus_tsdb_retention_limit_seconds"] == 0
+        and found["prometheus_tsdb_retention_limit_percentage"] == 12.5
+    )
 
 
 def test_the_15_days_are_the_default_of_the_flags_only():
-    for retention, flags, days in (("null", [], 15), ("{time: 0s}", [], 0), ("null", ["--storage.tsdb.retention.size=-1B"], 0)):
-        server = Server(f"storage: {{tsdb: {{retention: {retention}}}}}\n", extra=[f"--storage.tsdb.path={scratch()}", *flags])
-        assert samples(server.port)["prometheus_tsdb_retention_limit_seconds"] == days * 86400, (retention, flags)
+    for retention, flags, days in (
+        ("null", [], 15),
+        ("{time: 0s}", [], 0),
+        ("null", ["--storage.tsdb.retention.size=-1B"], 0),
+    ):
+        server = Server(
+            f"storage: {{tsdb: {{retention: {retention}}}}}\n",
+            extra=[f"--storage.tsdb.path={scratch()}", *flags],
+        )
+        assert samples(server.port)["prometheus_tsdb_retention_limit_seconds"] == days * 86400, (
+            retention,
+            flags,
+        )
 
 
 def test_the_flags_are_shown_as_they_count():
-    server = Server("storage: {tsdb: {retention: {time: 20h}}}\n", extra=[f"--storage.tsdb.path={scratch()}", "--storage.tsdb.retention.time=1y"])
+    server = Server(
+        "storage: {tsdb: {retention: {time: 20h}}}\n",
+        extra=[f"--storage.tsdb.path={scratch()}", "--storage.tsdb.retention.time=1y"],
+    )
     shown = get_json(server.port, "/api/v1/status/flags")["data"]
-    assert [shown[name] for name in ("storage.tsdb.retention.time", "storage.tsdb.max-block-duration", "web.route-prefix")] == ["20h", "2h", "/"], shown
+    assert [
+        shown[name]
+        for name in (
+            "storage.tsdb.retention.time",
+            "storage.tsdb.max-block-duration",
+            "web.route-prefix",
+        )
+    ] == ["20h", "2h", "/"], shown
 
 
 def test_flags_do_what_they_say_that_they_do():
-    server = Server("scrape_configs: []\n", extra=[f"--storage.tsdb.path={scratch()}", "--enable-feature=native-histograms",
-                                                  "--distributor.ha-tracker.enable-for-all-users"])
-    assert get_json(server.port, "/api/v1/status/flags")["data"]["distributor.ha-tracker.enable"] == "true"
+    server = Server(
+        "scrape_configs: []\n",
+        extra=[
+            f"--storage.tsdb.path={scratch()}",
+            "--enable-feature=native-histograms",
+            "--distributor.ha-tracker.enable-for-all-users",
+        ],
+    )
+    assert (
+        get_json(server.port, "/api/v1/status/flags")["data"]["distributor.ha-tracker.enable"]
+        == "true"
+    )
     assert "scrape_native_histograms" in server.output(), server.output()
 
 
 def test_features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():
-    server = Server("scrape_configs: [{job_name: a}]\n" + QUIET,
-                    extra=["--enable-feature=extra-scrape-metrics,one-of-next-year", f"--storage.tsdb.path={scratch()}"])
-    assert "extra_scrape_metrics: true" in get_json(server.port, "/api/v1/status/config")["data"]["yaml"]
-    assert 'level=WARN' in server.output() and "option=one-of-next-year" in server.output(), server.output()
+    server = Server(
+        "scrape_configs: [{job_name: a}]\n" + QUIET,
+        extra=[
+            "--enable-feature=extra-scrape-metrics,one-of-next-year",
+            f"--storage.tsdb.path={scratch()}",
+        ],
+    )
+    assert (
+        "extra_scrape_metrics: true"
+        in get_json(server.port, "/api/v1/status/config")["data"]["yaml"]
+    )
+    assert "level=WARN" in server.output() and "option=one-of-next-year" in server.output(), (
+        server.output()
+    )
 
 
 def test_with_auto_reload_a_changed_file_is_read():
@@ -252,11 +347,22 @@ def test_with_auto_reload_a_changed_file_is_read():
     write(template, '{{ define "x" }}old{{ end }}')
     config = f"rule_files: [{folder}/*.yml]\ntemplates: [{folder}/*.tmpl]\n{QUIET}"
     for flags in (["--config.auto-reload"], ["--enable-feature=auto-reload-config"]):
-        server = Server(config, extra=[*flags, "--config.auto-reload-interval=1s", f"--storage.tsdb.path={scratch()}"])
+        server = Server(
+            config,
+            extra=[*flags, "--config.auto-reload-interval=1s", f"--storage.tsdb.path={scratch()}"],
+        )
         loaded = lambda: server.output().count("Completed loading of configuration file")
-        assert loaded() == 1 and get_json(server.port, "/api/v1/features")["data"]["prometheus"]["auto_reload_config"]
+        assert (
+            loaded() == 1
+            and get_json(server.port, "/api/v1/features")["data"]["prometheus"][
+                "auto_reload_config"
+            ]
+        )
         write(rules, group % flags[0][2:8])
-        wait_for("the rules", lambda: flags[0][2:8] in call(server.port, "GET", "/api/v1/rules")[2].decode())
+        wait_for(
+            "the rules",
+            lambda: flags[0][2:8] in call(server.port, "GET", "/api/v1/rules")[2].decode(),
+        )
         write(template, '{{ define "x" }}%s{{ end }}' % flags[0])
         wait_for("the template", lambda: loaded() == 3)
         write(server.config_path, config.replace("none", "nobody", 1))
@@ -267,7 +373,10 @@ def test_with_auto_reload_a_changed_file_is_read():
 
 
 def test_a_retention_section_without_a_bound_keeps_everything():
-    server = Server("storage: {tsdb: {retention: {time: 0}}}\n", extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"])
+    server = Server(
+        "storage: {tsdb: {retention: {time: 0}}}\n",
+        extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"],
+    )
     days = lambda: samples(server.port)["prometheus_tsdb_retention_limit_seconds"] / 86400
     assert days() == 0
     for section, want in (("{}", 15), ("{retention: {}}", 0), ("{retention: {time: 3d}}", 3)):
@@ -279,13 +388,25 @@ def test_a_retention_section_without_a_bound_keeps_everything():
 def test_a_reload_does_not_wait_for_the_maintenance_of_the_store():
     """A pipe in the place of a block's file holds the maintenance as a long compaction would."""
     data = scratch()
-    server = Server("{}\n", extra=["--web.enable-lifecycle", f"--storage.tsdb.path={data}", "--storage.tsdb.block-reload-interval=1s"])
+    server = Server(
+        "{}\n",
+        extra=[
+            "--web.enable-lifecycle",
+            f"--storage.tsdb.path={data}",
+            "--storage.tsdb.block-reload-interval=1s",
+        ],
+    )
     block = os.path.join(data, "01ARZ3NDEKTSV4RRFFQ69G5FAV")
     os.mkdir(data + "/new")
     os.mkfifo(data + "/new/meta.json")
     os.rename(data + "/new", block)
-    held = wait_for("the maintenance reads", lambda: os.open(block + "/meta.json", os.O_WRONLY | os.O_NONBLOCK))
-    write(server.config_path, "storage: {tsdb: {out_of_order_time_window: 1h, retention: {time: 1d}}}\n")
+    held = wait_for(
+        "the maintenance reads", lambda: os.open(block + "/meta.json", os.O_WRONLY | os.O_NONBLOCK)
+    )
+    write(
+        server.config_path,
+        "storage: {tsdb: {out_of_order_time_window: 1h, retention: {time: 1d}}}\n",
+    )
     assert call(server.port, "POST", "/-/reload", timeout=10)[0] == 200
     assert samples(server.port)["prometheus_tsdb_retention_limit_seconds"] == 86400
     os.close(held)
@@ -296,8 +417,16 @@ def test_auto_reload_misses_no_change_during_the_start_and_tries_again_what_fail
     folder = scratch()
     web, jobs = folder + "/web.yml", folder + "/jobs.yml"
     os.mkfifo(web)
-    server = Server("{}\n", wait=False, extra=["--config.auto-reload", "--config.auto-reload-interval=1s", f"--web.config.file={web}",
-                                               f"--storage.tsdb.path={folder}/data"])
+    server = Server(
+        "{}\n",
+        wait=False,
+        extra=[
+            "--config.auto-reload",
+            "--config.auto-reload-interval=1s",
+            f"--web.config.file={web}",
+            f"--storage.tsdb.path={folder}/data",
+        ],
+    )
     held = wait_for("the start is held", lambda: os.open(web, os.O_WRONLY | os.O_NONBLOCK))
     write(web, "{}\n")
     write(jobs, "scrape_configs: [{}]\n")
@@ -306,7 +435,10 @@ def test_auto_reload_misses_no_change_during_the_start_and_tries_again_what_fail
     os.close(held)
     wait_for("a refusal", lambda: "Loading configuration file failed" in server.output())
     write(jobs, "scrape_configs: [{job_name: mended}]\n")
-    wait_for("the job", lambda: get_json(server.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == ["mended"])
+    wait_for(
+        "the job",
+        lambda: get_json(server.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == ["mended"],
+    )
 
 
 def test_an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_its_own():
@@ -315,7 +447,14 @@ def test_an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_bef
     config = f"rule_files: [{rules}]\nalerting: {{alertmanagers: [%s]}}\n"
     own = f"{{authorization: {{credentials: %s}}, static_configs: [{{targets: ['127.0.0.1:{sink.port}']}}]}}"
     other = f"{{authorization: {{credentials: other}}, http_sd_configs: [{{url: 'http://127.0.0.1:{silent.getsockname()[1]}/'}}]}}"
-    server = Server(config % (own % "old"), extra=["--web.enable-lifecycle", "--rules.alert.resend-delay=1ms", f"--storage.tsdb.path={scratch()}"])
+    server = Server(
+        config % (own % "old"),
+        extra=[
+            "--web.enable-lifecycle",
+            "--rules.alert.resend-delay=1ms",
+            f"--storage.tsdb.path={scratch()}",
+        ],
+    )
     shown = lambda: [headers["Authorization"] for _, _, headers, _ in sink.calls]
     wait_for("an alert", shown)
     write(server.config_path, config % (other + ", " + own % "new"))
@@ -338,9 +477,12 @@ def test_a_storm_of_reloads_ends_in_the_last_file():
 
 # ---- clients and listeners ----
 
+
 def test_a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
     server = Server(QUIET)
-    post_alerts(server.port, *[alert(f"A{i}", annotations={"text": "x" * 2000}) for i in range(500)])
+    post_alerts(
+        server.port, *[alert(f"A{i}", annotations={"text": "x" * 2000}) for i in range(500)]
+    )
     for i in range(40):
         c = socket.create_connection(("127.0.0.1", server.port), timeout=10)
         c.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
@@ -370,12 +512,27 @@ def test_inherited_listeners_are_served():
     write(config, QUIET)
     first, second = socket.create_server(("127.0.0.1", 0)), socket.create_server(("127.0.0.1", 0))
     # Popen gives the variables no chance to name the child's own pid: a small launcher does.
-    launcher = ("import os, sys; a = int(sys.argv[1]); b = int(sys.argv[2]); os.dup2(a, 30); os.dup2(b, 31); os.dup2(30, 3);"
-                " os.dup2(31, 4); os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS='2');"
-                " os.execv(sys.argv[3], sys.argv[3:])")
+    launcher = (
+        "import os, sys; a = int(sys.argv[1]); b = int(sys.argv[2]); os.dup2(a, 30); os.dup2(b, 31); os.dup2(30, 3);"
+        " os.dup2(31, 4); os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS='2');"
+        " os.execv(sys.argv[3], sys.argv[3:])"
+    )
     fds = (first.fileno(), second.fileno())
-    process = Process([sys.executable, "-c", launcher, *fds, TOCSIN, f"--config.file={config}", f"--storage.path={scratch()}",
-                       "--cluster.listen-address=", "--web.systemd-socket"], name="activated", pass_fds=fds)
+    process = Process(
+        [
+            sys.executable,
+            "-c",
+            launcher,
+            *fds,
+            TOCSIN,
+            f"--config.file={config}",
+            f"--storage.path={scratch()}",
+            "--cluster.listen-address=",
+            "--web.systemd-socket",
+        ],
+        name="activated",
+        pass_fds=fds,
+    )
     ports = [s.getsockname()[1] for s in (first, second)]
     first.close()
     second.close()
@@ -388,8 +545,15 @@ def test_inherited_listeners_are_served():
 def test_without_inherited_listeners_the_flag_is_an_error():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
-    code, _, err = run([TOCSIN, f"--config.file={config}", f"--storage.path={scratch()}", "--cluster.listen-address=",
-                        "--web.systemd-socket"])
+    code, _, err = run(
+        [
+            TOCSIN,
+            f"--config.file={config}",
+            f"--storage.path={scratch()}",
+            "--cluster.listen-address=",
+            "--web.systemd-socket",
+        ]
+    )
     assert code == 1 and "no socket activation file descriptors found" in err, (code, err)
 
 
@@ -397,14 +561,26 @@ def listening(addresses):
     """The started process and the ports that it logged for the addresses given."""
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
-    process = Process([TOCSIN, f"--config.file={config}", f"--storage.path={scratch()}", "--cluster.listen-address=",
-                       *[f"--web.listen-address={a}" for a in addresses]])
+    process = Process(
+        [
+            TOCSIN,
+            f"--config.file={config}",
+            f"--storage.path={scratch()}",
+            "--cluster.listen-address=",
+            *[f"--web.listen-address={a}" for a in addresses],
+        ]
+    )
 
     def logged():
         if not process.alive():
             raise SystemExit("ended: " + process.output()[-1000:])
         lines = [l for l in process.output().splitlines() if 'msg="Listening on"' in l]
-        return [l.split("address=")[1].strip() for l in lines] if len(lines) == len(addresses) else None
+        return (
+            [l.split("address=")[1].strip() for l in lines]
+            if len(lines) == len(addresses)
+            else None
+        )
+
     return process, wait_for("the log says the addresses", logged)
 
 
@@ -432,7 +608,9 @@ def test_ipv6_and_both_families_are_served():
     assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
     # Somebody else may have that port on IPv4; not time and again.
     others = (int(listening(["[::1]:0"])[1][0].rpartition(":")[2]) for _ in range(3))
-    assert refused(int(port)) or any(refused(p) for p in others), "the listener of ::1 answers on IPv4"
+    assert refused(int(port)) or any(refused(p) for p in others), (
+        "the listener of ::1 answers on IPv4"
+    )
     host, _, port = both.rpartition(":")
     assert host == "[::]", both
     assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
@@ -457,7 +635,9 @@ def test_json_log_lines_are_json():
     assert server.stop() == 0
     lines = [json.loads(l) for l in server.output().splitlines()]
     assert lines and all({"time", "level", "msg"} <= set(l) for l in lines), lines[:3]
-    assert any(l["msg"] == "Listening on" and l["address"] == f"127.0.0.1:{server.port}" for l in lines), lines
+    assert any(
+        l["msg"] == "Listening on" and l["address"] == f"127.0.0.1:{server.port}" for l in lines
+    ), lines
 
 
 # ---- metrics ----
@@ -482,7 +662,14 @@ silences_maintenance_errors_total silences_queries_total silences_query_errors_t
 silences_query_silences_skipped_total silences_gossip_messages_propagated_total silences_matcher_compile_errors_total
 silences_query_duration_seconds_bucket
 """.split()
-PROCESS = ("cpu_seconds_total", "open_fds", "max_fds", "resident_memory_bytes", "virtual_memory_bytes", "start_time_seconds")
+PROCESS = (
+    "cpu_seconds_total",
+    "open_fds",
+    "max_fds",
+    "resident_memory_bytes",
+    "virtual_memory_bytes",
+    "start_time_seconds",
+)
 
 
 def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
@@ -490,56 +677,89 @@ def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("One"))
     wait_for("a notification", lambda: sink.calls)
-    wait_for("its count", lambda: samples(server.port).get('alertmanager_notifications_total{integration="webhook"}') == 1)
+    wait_for(
+        "its count",
+        lambda: (
+            samples(server.port).get('alertmanager_notifications_total{integration="webhook"}') == 1
+        ),
+    )
     got = samples(server.port)
     families = {name.partition("{")[0] for name in got}
     missing = [n for n in NAMES if "alertmanager_" + n not in families]
     assert not missing, missing
     missing = [n for n in PROCESS if "process_" + n not in got]
     assert not missing, missing
-    assert abs(got["process_start_time_seconds"] - time.time()) < 60, got["process_start_time_seconds"]
+    assert abs(got["process_start_time_seconds"] - time.time()) < 60, got[
+        "process_start_time_seconds"
+    ]
     fds = len(os.listdir(f"/proc/{server.pid}/fd"))
     assert abs(got["process_open_fds"] - fds) <= 3, (got["process_open_fds"], fds)
-    assert got['alertmanager_alerts{state="active"}'] == 1, [n for n in got if n.startswith("alertmanager_alerts{")]
+    assert got['alertmanager_alerts{state="active"}'] == 1, [
+        n for n in got if n.startswith("alertmanager_alerts{")
+    ]
     assert got['alertmanager_alerts_received_total{status="firing",version="v2"}'] == 1
     assert got["alertmanager_cluster_enabled"] == 0
     # promtool is the judge of the text itself.
     text = call(server.port, "GET", "/metrics")[2]
     code, out, err = run(["promtool", "check", "metrics"], stdin=text)
-    broken = [l for l in (out + err).splitlines() if "error while linting" in l or "text format parsing" in l]
+    broken = [
+        l
+        for l in (out + err).splitlines()
+        if "error while linting" in l or "text format parsing" in l
+    ]
     assert code in (0, 3) and not broken, (code, out, err)
 
 
 # ---- prefixes, limits, flags ----
 
+
 def test_prefixes_and_external_url_lead_to_each_other():
     def location(port, path):
         status, headers, _ = call(port, "GET", path)
         return status, headers.get("location")
+
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
 
     def start(*flags):
         port = free_port()
-        process = Process([TOCSIN, f"--config.file={config}", f"--storage.path={scratch()}", "--cluster.listen-address=",
-                           f"--web.listen-address=127.0.0.1:{port}", *flags])
+        process = Process(
+            [
+                TOCSIN,
+                f"--config.file={config}",
+                f"--storage.path={scratch()}",
+                "--cluster.listen-address=",
+                f"--web.listen-address=127.0.0.1:{port}",
+                *flags,
+            ]
+        )
         wait_for("the listener", lambda: process.alive() and not refused(port))
         return port
+
     port = start("--web.route-prefix=/alerts/")
     wait_for("ready", lambda: call(port, "GET", "/alerts/-/ready")[0] == 200)
     assert location(port, "/") == (302, "/alerts"), location(port, "/")
     assert location(port, "/alerts") == (301, "/alerts/")
     assert call(port, "GET", "/-/ready")[0] == 404
     assert call(port, "GET", "/alerts/api/v2/alerts")[0] == 200
-    port = start("--web.external-url=http://am.example:9999/path/", "--web.route-prefix=")  # a chart's empty value
+    port = start(
+        "--web.external-url=http://am.example:9999/path/", "--web.route-prefix="
+    )  # a chart's empty value
     wait_for("ready", lambda: call(port, "GET", "/path/-/ready")[0] == 200)
     assert location(port, "/") == (302, "/path")
     write(config, "scrape_configs: []\n")  # without alerts a path will do, as for Prometheus
     port = start("--web.external-url=/prometheus/", f"--storage.tsdb.path={scratch()}")
     wait_for("ready", lambda: call(port, "GET", "/prometheus/-/ready")[0] == 200)
     assert location(port, "/") == (302, "/prometheus")
-    code, _, err = run([TOCSIN, f"--config.file={config}", '--web.external-url="/prometheus"', f"--storage.tsdb.path={scratch()}",
-                        "--web.listen-address=127.0.0.1:0"])
+    code, _, err = run(
+        [
+            TOCSIN,
+            f"--config.file={config}",
+            '--web.external-url="/prometheus"',
+            f"--storage.tsdb.path={scratch()}",
+            "--web.listen-address=127.0.0.1:0",
+        ]
+    )
     assert code == 1 and "must not begin or end with quotes" in err, (code, err)
     write(config, QUIET)
     port = start("--web.external-url=http://am.example/path", "--web.route-prefix=/")
@@ -548,14 +768,21 @@ def test_prefixes_and_external_url_lead_to_each_other():
 
 def test_the_external_url_reaches_the_notification():
     sink = Sink()
-    server = Server(CONFIG % sink.url, extra=["--web.external-url=http://am.example:9999/x/", "--web.route-prefix=/"])
+    server = Server(
+        CONFIG % sink.url,
+        extra=["--web.external-url=http://am.example:9999/x/", "--web.route-prefix=/"],
+    )
     post_alerts(server.port, alert("A"))
     wait_for("a call", lambda: sink.calls)
-    assert sink.bodies()[0]["externalURL"] == "http://am.example:9999/x", sink.bodies()[0]["externalURL"]
+    assert sink.bodies()[0]["externalURL"] == "http://am.example:9999/x", sink.bodies()[0][
+        "externalURL"
+    ]
     other = Server(CONFIG % sink.url)
     post_alerts(other.port, alert("B"))
     wait_for("a call", lambda: len(sink.calls) == 2)
-    assert sink.bodies()[1]["externalURL"] == f"http://{socket.gethostname()}:{other.port}", sink.bodies()[1]["externalURL"]
+    assert sink.bodies()[1]["externalURL"] == f"http://{socket.gethostname()}:{other.port}", (
+        sink.bodies()[1]["externalURL"]
+    )
 
 
 def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
@@ -569,6 +796,7 @@ def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
             if status != 200:
                 refusals.append((status, body))
                 stop.set()
+
     threads = [threading.Thread(target=ask, daemon=True) for _ in range(8)]
     for t in threads:
         t.start()
@@ -576,17 +804,29 @@ def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
     stop.set()
     for t in threads:
         t.join(10)
-    assert refusals[0] == (503, b"Limit of concurrent GET requests reached (1), try again later.\n\n"), refusals[0]
-    assert samples(server.port)['alertmanager_http_concurrency_limit_exceeded_total{method="get"}'] >= 1
+    assert refusals[0] == (
+        503,
+        b"Limit of concurrent GET requests reached (1), try again later.\n\n",
+    ), refusals[0]
+    assert (
+        samples(server.port)['alertmanager_http_concurrency_limit_exceeded_total{method="get"}']
+        >= 1
+    )
     assert call(server.port, "GET", "/-/healthy")[0] == 200
 
 
 def test_a_burst_of_clients_that_half_close_is_answered_without_exception():
     server = Server(QUIET)
     body = json.dumps([alert("A")])
-    requests = [f"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}\r\n" for close in ("", "Connection: close\r\n")]
-    requests += [f"POST /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}Content-Type: application/json\r\n"
-                 f"Content-Length: {len(body)}\r\n\r\n{body}" for close in ("", "Connection: close\r\n")]
+    requests = [
+        f"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}\r\n"
+        for close in ("", "Connection: close\r\n")
+    ]
+    requests += [
+        f"POST /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}Content-Type: application/json\r\n"
+        f"Content-Length: {len(body)}\r\n\r\n{body}"
+        for close in ("", "Connection: close\r\n")
+    ]
     answers = []
 
     def ask(text):
@@ -601,28 +841,43 @@ def test_a_burst_of_clients_that_half_close_is_answered_without_exception():
     def ask_many(text):
         for _ in range(25):
             ask(text)
-    threads = [threading.Thread(target=ask_many, args=(requests[i % 4],), daemon=True) for i in range(16)]
+
+    threads = [
+        threading.Thread(target=ask_many, args=(requests[i % 4],), daemon=True) for i in range(16)
+    ]
     for t in threads:
         t.start()
     for t in threads:
         t.join(60)
-    assert len(answers) == 400 and set(answers) == {b"HTTP/1.1 200 OK"}, {a: answers.count(a) for a in set(answers)}
+    assert len(answers) == 400 and set(answers) == {b"HTTP/1.1 200 OK"}, {
+        a: answers.count(a) for a in set(answers)
+    }
 
 
 def test_paths_are_cleaned_as_upstream_does():
     server = Server(QUIET)
     assert call(server.port, "GET", "/api/v2/alerts/")[0] == 200
-    for dirty, clean in (("//metrics", "/metrics"), ("/api/v2/../v2/status?a=b", "/api/v2/status?a=b"), ("/./-//ready", "/-/ready"),
-                         ("/../..//", "/")):
+    for dirty, clean in (
+        ("//metrics", "/metrics"),
+        ("/api/v2/../v2/status?a=b", "/api/v2/status?a=b"),
+        ("/./-//ready", "/-/ready"),
+        ("/../..//", "/"),
+    ):
         status, headers, _ = call(server.port, "GET", dirty)
         assert (status, headers.get("location")) == (307, clean), (dirty, status, headers)
 
 
 def test_metrics_are_compressed_for_who_asks():
     server = Server(QUIET)
-    status, headers, body = call(server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"})
+    status, headers, body = call(
+        server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"}
+    )
     text = gzip.decompress(body)
-    assert status == 200 and headers["content-encoding"] == "gzip" and b"alertmanager_build_info{" in text
+    assert (
+        status == 200
+        and headers["content-encoding"] == "gzip"
+        and b"alertmanager_build_info{" in text
+    )
     assert len(body) * 3 < len(text), (len(body), len(text))
     assert "content-encoding" not in call(server.port, "GET", "/metrics")[1]
 
@@ -630,7 +885,10 @@ def test_metrics_are_compressed_for_who_asks():
 def test_the_query_log_has_a_client_of_ipv6_without_brackets():
     need_ipv6()
     log, port = scratch() + "/queries", free_port()
-    Server(QUIET + f"global: {{query_log_file: {log}}}\n", extra=[f"--storage.tsdb.path={scratch()}", f"--web.listen-address=[::1]:{port}"])
+    Server(
+        QUIET + f"global: {{query_log_file: {log}}}\n",
+        extra=[f"--storage.tsdb.path={scratch()}", f"--web.listen-address=[::1]:{port}"],
+    )
     assert call(port, "GET", "/api/v1/query?query=1", host="::1")[0] == 200
     line = wait_for("the line", lambda: json.load(open(log, encoding="utf-8")))
     assert line["httpRequest"]["clientIP"] == "::1", line
@@ -643,7 +901,15 @@ def test_the_longest_timeout_does_not_overflow():
 def test_every_unknown_feature_counts():
     folder = scratch()
     write(f"{folder}/c.yml", QUIET)
-    code, _, err = run([os.path.abspath(TOCSIN), "--config.check", "--config.file=c.yml", "--enable-feature=clasic-mode,"], cwd=folder)
+    code, _, err = run(
+        [
+            os.path.abspath(TOCSIN),
+            "--config.check",
+            "--config.file=c.yml",
+            "--enable-feature=clasic-mode,",
+        ],
+        cwd=folder,
+    )
     assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
 
 
@@ -666,27 +932,73 @@ def test_wrong_flags_exit_1_in_kingpins_words():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     for flags, text in (
-            (["--nope"], "tocsin: error: unknown long flag '--nope', try --help\n"),
-            (["x"], "tocsin: error: unexpected x, try --help\n"),
-            (["--config.file"], "tocsin: error: expected argument for flag '--config.file', try --help\n"),
-            (["--log.level=loud"], None),
-            (["--web.timeout=5x"], 'tocsin: error: time: unknown unit "x" in duration "5x", try --help\n'),
-            (["--web.get-concurrency=many"], None),
-            (["--storage.path=a", "--storage.path=b"], "tocsin: error: flag 'storage.path' cannot be repeated, try --help\n")):
+        (["--nope"], "tocsin: error: unknown long flag '--nope', try --help\n"),
+        (["x"], "tocsin: error: unexpected x, try --help\n"),
+        (
+            ["--config.file"],
+            "tocsin: error: expected argument for flag '--config.file', try --help\n",
+        ),
+        (["--log.level=loud"], None),
+        (
+            ["--web.timeout=5x"],
+            'tocsin: error: time: unknown unit "x" in duration "5x", try --help\n',
+        ),
+        (["--web.get-concurrency=many"], None),
+        (
+            ["--storage.path=a", "--storage.path=b"],
+            "tocsin: error: flag 'storage.path' cannot be repeated, try --help\n",
+        ),
+    ):
         code, out, err = run([TOCSIN, *flags])
-        assert code == 1 and out == "" and (err == text if text else err.startswith("tocsin: error: ")), (flags, code, out, err)
-    base = [TOCSIN, f"--storage.path={scratch()}", "--web.listen-address=127.0.0.1:0", "--cluster.listen-address="]
+        assert (
+            code == 1 and out == "" and (err == text if text else err.startswith("tocsin: error: "))
+        ), (flags, code, out, err)
+    base = [
+        TOCSIN,
+        f"--storage.path={scratch()}",
+        "--web.listen-address=127.0.0.1:0",
+        "--cluster.listen-address=",
+    ]
     for flags, text in (
-            ([f"--config.file={config}", "--data.retention=0s"], "data retention must be greater than 0"),
-            ([f"--config.file={config}", "--enable-feature=zz"], "unknown option 'zz' for --enable-feature"),
-            ([f"--config.file={config}", "--enable-feature=classic-mode,utf8-strict-mode"],
-             "cannot have both classic and UTF-8 modes enabled"),
-            ([f"--config.file={config}", "--web.external-url=ftp://x"],
-             "invalid \\\"ftp\\\" scheme, only 'http' and 'https' are supported"),
-            ([f"--config.file={config}", "--config.check", "--storage.tsdb.path=x", "--auto-gomemlimit.ratio=2"], "less than or equal to 1"),
-            ([f"--config.file={config}", "--config.check", "--storage.tsdb.wal-segment-size=-1MB"], "between 10MB and 256MB"),
-            ([f"--config.file={config}", "--config.check", "--web.remote-write-receiver.accepted-protobuf-messages=v2"], "protobuf message v2"),
-            (["--config.file=/nowhere.yml"], "no such file or directory")):
+        (
+            [f"--config.file={config}", "--data.retention=0s"],
+            "data retention must be greater than 0",
+        ),
+        (
+            [f"--config.file={config}", "--enable-feature=zz"],
+            "unknown option 'zz' for --enable-feature",
+        ),
+        (
+            [f"--config.file={config}", "--enable-feature=classic-mode,utf8-strict-mode"],
+            "cannot have both classic and UTF-8 modes enabled",
+        ),
+        (
+            [f"--config.file={config}", "--web.external-url=ftp://x"],
+            "invalid \\\"ftp\\\" scheme, only 'http' and 'https' are supported",
+        ),
+        (
+            [
+                f"--config.file={config}",
+                "--config.check",
+                "--storage.tsdb.path=x",
+                "--auto-gomemlimit.ratio=2",
+            ],
+            "less than or equal to 1",
+        ),
+        (
+            [f"--config.file={config}", "--config.check", "--storage.tsdb.wal-segment-size=-1MB"],
+            "between 10MB and 256MB",
+        ),
+        (
+            [
+                f"--config.file={config}",
+                "--config.check",
+                "--web.remote-write-receiver.accepted-protobuf-messages=v2",
+            ],
+            "protobuf message v2",
+        ),
+        (["--config.file=/nowhere.yml"], "no such file or directory"),
+    ):
         code, _, err = run([*base, *flags])
         assert code == 1 and text in err and "level=ERROR" in err, (flags, code, err)
 
@@ -699,7 +1011,11 @@ def test_files_of_arguments_are_read_as_kingpin_reads_them():
     write(folder + "/ring", "@ring")
     code, out, err = run([os.path.abspath(TOCSIN), "@outer"], cwd=folder)
     assert code == 0 and "data: here\n" in out, out + err
-    for words, text in ((["@ring"], "name itself"), (["@."], "failed to read"), (["--", "@outer"], "unexpected @outer")):
+    for words, text in (
+        (["@ring"], "name itself"),
+        (["@."], "failed to read"),
+        (["--", "@outer"], "unexpected @outer"),
+    ):
         code, _, err = run([os.path.abspath(TOCSIN), "--config.check", *words], cwd=folder)
         assert code == 1 and text in err, (words, err)
 
@@ -709,10 +1025,14 @@ def test_config_check_says_what_would_run():
     good, bad = os.path.join(folder, "good.yml"), os.path.join(folder, "bad.yml")
     write(good, QUIET)
     write(bad, BAD)
-    code, out, err = run([TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={folder}/data"])
+    code, out, err = run(
+        [TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={folder}/data"]
+    )
     assert code == 0 and "alert half: yes" in out and "Prometheus half: no" in out, (code, out, err)
     assert not os.path.exists(f"{folder}/data"), "a check leaves nothing behind"
-    code, _, err = run([TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={folder}/data"])
+    code, _, err = run(
+        [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={folder}/data"]
+    )
     assert code == 1 and 'undefined receiver \\"nobody\\" used in route' in err, (code, err)
     for flag in ("--web.config.file", "--cluster.tls-config", "--cluster.secret-key-file"):
         for path in (bad, "/nowhere"):
@@ -735,17 +1055,36 @@ def test_config_check_names_what_another_user_left():
             write(left, "")
         os.chmod(left, 0o700)
         os.chmod(os.path.dirname(left), 0o777)
-        checked = subprocess.run([program, "--config.check", f"--config.file={folder}/c.yml", f"--storage.path={os.path.dirname(left)}",
-                                  f"--storage.tsdb.path={os.path.dirname(left)}"], capture_output=True, text=True, user=65534, timeout=20)
-        assert checked.returncode == 1 and f"open {left}: permission denied" in checked.stderr, (name, checked)
+        checked = subprocess.run(
+            [
+                program,
+                "--config.check",
+                f"--config.file={folder}/c.yml",
+                f"--storage.path={os.path.dirname(left)}",
+                f"--storage.tsdb.path={os.path.dirname(left)}",
+            ],
+            capture_output=True,
+            text=True,
+            user=65534,
+            timeout=20,
+        )
+        assert checked.returncode == 1 and f"open {left}: permission denied" in checked.stderr, (
+            name,
+            checked,
+        )
 
 
 def test_what_another_user_left_keeps_out_no_silence_and_still_a_second_process():
     if os.getuid() != 0:
         return  # root alone can be somebody else
     first, program = Server(QUIET, preexec=lambda: os.umask(0o022)), shutil.copy(TOCSIN, scratch())
-    silence = {"matchers": [{"name": "a", "value": "b", "isRegex": False}], "startsAt": "2020-01-01T00:00:00Z",
-               "endsAt": "2120-01-01T00:00:00Z", "createdBy": "a", "comment": "c"}
+    silence = {
+        "matchers": [{"name": "a", "value": "b", "isRegex": False}],
+        "startsAt": "2020-01-01T00:00:00Z",
+        "endsAt": "2120-01-01T00:00:00Z",
+        "createdBy": "a",
+        "comment": "c",
+    }
     assert call(first.port, "POST", "/api/v2/silences", silence)[0] == 200
     for path in (first.folder, first.config_path, first.storage, os.path.dirname(program)):
         os.chmod(path, 0o777)
@@ -754,7 +1093,10 @@ def test_what_another_user_left_keeps_out_no_silence_and_still_a_second_process(
     assert second.p.wait(20) == 1 and "is in use by" in second.output(), second.output()
     first.kill()
     third = Server(QUIET, **nobody)
-    assert call(third.port, "POST", "/api/v2/silences", silence)[0] == 200 and len(get_json(third.port, "/api/v2/silences")) == 2
+    assert (
+        call(third.port, "POST", "/api/v2/silences", silence)[0] == 200
+        and len(get_json(third.port, "/api/v2/silences")) == 2
+    )
 
 
 def test_closed_standard_files_and_stray_signals_do_no_harm():
@@ -769,27 +1111,51 @@ def test_with_too_few_files_the_start_ends_and_says_so():
     server = Server(QUIET)
     needed = len(os.listdir(f"/proc/{server.pid}/fd"))
     for limit in (8, needed):
-        server = Server(QUIET, wait=False, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit)))
-        assert server.p.wait(20) == 1 and "too many open files" in server.output(), (limit, server.output())
+        server = Server(
+            QUIET,
+            wait=False,
+            preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit)),
+        )
+        assert server.p.wait(20) == 1 and "too many open files" in server.output(), (
+            limit,
+            server.output(),
+        )
 
 
 def test_secrets_of_all_sections_are_tried_when_the_file_is_loaded():
     folder = scratch()
     write(f"{folder}/token", "t")
     write(f"{folder}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
-    server = Server("""
+    server = Server(
+        """
 scrape_config_files: [jobs.yml]
 scrape_configs:
 - {job_name: fine, bearer_token_file: token, file_sd_configs: [{files: [later.json]}], scrape_failure_log_file: new.log}
 - {job_name: sd, http_sd_configs: [{url: "http://127.0.0.1:1", basic_auth: {username: a, password_file: lost}}]}
 alerting: {alertmanagers: [{authorization: {credentials_file: lost}}]}
 remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
-""", storage=folder, extra=[f"--storage.tsdb.path={folder}/data"])
-    wait_for("the line that scripts wait for", lambda: "Server is ready to receive web requests." in server.output())
+""",
+        storage=folder,
+        extra=[f"--storage.tsdb.path={folder}/data"],
+    )
+    wait_for(
+        "the line that scripts wait for",
+        lambda: "Server is ready to receive web requests." in server.output(),
+    )
     assert sorted(re.findall(r"A secret cannot be read.* field=(\S+)", server.output())) == [
-        "alerting.alertmanagers[0].authorization.credentials_file", "remote_write[0].http_headers.a.files",
-        "scrape_configs[far].tls_config.ca_file", "scrape_configs[sd].http_sd_configs[0].basic_auth.password_file"], server.output()
-    code, _, err = run([TOCSIN, "--config.check", f"--config.file={server.config_path}", f"--storage.tsdb.path={folder}/data"])
+        "alerting.alertmanagers[0].authorization.credentials_file",
+        "remote_write[0].http_headers.a.files",
+        "scrape_configs[far].tls_config.ca_file",
+        "scrape_configs[sd].http_sd_configs[0].basic_auth.password_file",
+    ], server.output()
+    code, _, err = run(
+        [
+            TOCSIN,
+            "--config.check",
+            f"--config.file={server.config_path}",
+            f"--storage.tsdb.path={folder}/data",
+        ]
+    )
     assert code == 0 and f"password_file: open {folder}/lost" in err, err
 
 
@@ -797,27 +1163,64 @@ def test_what_cannot_work_ends_start_and_check_alike_in_one_line():
     folder = scratch()
     os.symlink("nowhere/x", f"{folder}/link")
     write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
-    usual = {"config.file": "c.yml", "web.listen-address": "127.0.0.1:0", "cluster.listen-address": ""}
-    for flags, text in (({"storage.path": ""}, "is empty"), ({"storage.tsdb.path": "link"}, "cannot be written"),
-                        ({"ruler.path": "c.yml"}, "cannot be written"), ({"web.cors.origin": "("}, "web.cors.origin"),
-                        ({"grpc-address": ":99999"}, "invalid port"), ({"query.replica-label": "r"}, "--grpc-address"),
-                        ({"grpc-address": ":0", "grpc-server-tls-cert": "lost", "grpc-server-tls-key": "lost"}, "open lost")):
+    usual = {
+        "config.file": "c.yml",
+        "web.listen-address": "127.0.0.1:0",
+        "cluster.listen-address": "",
+    }
+    for flags, text in (
+        ({"storage.path": ""}, "is empty"),
+        ({"storage.tsdb.path": "link"}, "cannot be written"),
+        ({"ruler.path": "c.yml"}, "cannot be written"),
+        ({"web.cors.origin": "("}, "web.cors.origin"),
+        ({"grpc-address": ":99999"}, "invalid port"),
+        ({"query.replica-label": "r"}, "--grpc-address"),
+        (
+            {"grpc-address": ":0", "grpc-server-tls-cert": "lost", "grpc-server-tls-key": "lost"},
+            "open lost",
+        ),
+    ):
         for mode in (["--config.check"], []):
-            code, _, err = run([os.path.abspath(TOCSIN), *mode, *(f"--{k}={v}" for k, v in {**usual, **flags}.items())], cwd=folder, timeout=20)
-            assert code == 1 and err.count("level=ERROR") == 1 and text in err and "opening storage" not in err, (flags, mode, err)
+            code, _, err = run(
+                [
+                    os.path.abspath(TOCSIN),
+                    *mode,
+                    *(f"--{k}={v}" for k, v in {**usual, **flags}.items()),
+                ],
+                cwd=folder,
+                timeout=20,
+            )
+            assert (
+                code == 1
+                and err.count("level=ERROR") == 1
+                and text in err
+                and "opening storage" not in err
+            ), (flags, mode, err)
 
 
 def test_roles_try_their_folder_at_the_start_and_log_as_thanos():
     folder = scratch()
     for role in ("compact", "store"):
-        code, _, err = run([TOCSIN, role, f"--data-dir={TOCSIN}", "--http-address=127.0.0.1:0",
-                            "--objstore.config={type: FILESYSTEM, config: {directory: %s}}" % folder])
-        assert code == 1 and re.search(r"^ts=\S+Z caller=\S+ level=error msg=.*cannot be written", err, re.M), (role, code, err)
+        code, _, err = run(
+            [
+                TOCSIN,
+                role,
+                f"--data-dir={TOCSIN}",
+                "--http-address=127.0.0.1:0",
+                "--objstore.config={type: FILESYSTEM, config: {directory: %s}}" % folder,
+            ]
+        )
+        assert code == 1 and re.search(
+            r"^ts=\S+Z caller=\S+ level=error msg=.*cannot be written", err, re.M
+        ), (role, code, err)
 
 
 def test_the_metric_of_the_build_names_the_commit():
     commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"])[1])[1]
-    assert any(name.startswith("tocsin_build_info") and f'revision="{commit}"' in name for name in samples(Server(QUIET).port))
+    assert any(
+        name.startswith("tocsin_build_info") and f'revision="{commit}"' in name
+        for name in samples(Server(QUIET).port)
+    )
 
 
 def test_metrics_are_asked_for_safely_while_a_start_fails():
@@ -830,14 +1233,24 @@ def test_metrics_are_asked_for_safely_while_a_start_fails():
             except (OSError, http.client.HTTPException):
                 time.sleep(0.001)
 
-    for storage, flags in 3 * [(first.folder, []), (None, [f"--grpc-address=127.0.0.1:{first.port}"])]:  # one half fails, or the other
-        server = Server(QUIET + "scrape_configs: []\n", storage=storage, extra=[f"--storage.tsdb.path={scratch()}", *flags], wait=False)
+    for storage, flags in 3 * [
+        (first.folder, []),
+        (None, [f"--grpc-address=127.0.0.1:{first.port}"]),
+    ]:  # one half fails, or the other
+        server = Server(
+            QUIET + "scrape_configs: []\n",
+            storage=storage,
+            extra=[f"--storage.tsdb.path={scratch()}", *flags],
+            wait=False,
+        )
         askers = [threading.Thread(target=ask, args=[server]) for _ in range(4)]
         for asker in askers:
             asker.start()
         for asker in askers:
             asker.join()
-        assert server.p.wait() == 1 and all("level=" in line for line in server.output().splitlines()), server.output()[:3000]
+        assert server.p.wait() == 1 and all(
+            "level=" in line for line in server.output().splitlines()
+        ), server.output()[:3000]
 
 
 def test_a_taken_port_is_an_error_at_start():
@@ -845,7 +1258,9 @@ def test_a_taken_port_is_an_error_at_start():
         port = taken.getsockname()[1]
         server = Server(QUIET, port=port, wait=False)
         assert server.p.wait(20) == 1
-        assert f"listen tcp 127.0.0.1:{port}: bind: address already in use" in server.output(), server.output()
+        assert f"listen tcp 127.0.0.1:{port}: bind: address already in use" in server.output(), (
+            server.output()
+        )
 
 
 def test_config_check_fails_where_a_start_or_a_notification_would_and_only_there():
@@ -853,18 +1268,42 @@ def test_config_check_fails_where_a_start_or_a_notification_would_and_only_there
 
     def check(more, *flags):
         write(f"{folder}/c.yml", "route: {receiver: r}\nreceivers:\n- name: r\n" + more)
-        code, _, err = run([TOCSIN, "--config.check", f"--config.file={folder}/c.yml", f"--storage.path={folder}/data", *flags])
+        code, _, err = run(
+            [
+                TOCSIN,
+                "--config.check",
+                f"--config.file={folder}/c.yml",
+                f"--storage.path={folder}/data",
+                *flags,
+            ]
+        )
         return err if code else ""
 
-    assert not check("  labels: {owners_file: x}\n  pagerduty_configs: [{routing_key: k, details: {log_file: x, files: [x]}}]\n"
-                     "- {name: unused, webhook_configs: [{url_file: /nowhere}]}", "--cluster.advertise-address=:9094")
+    assert not check(
+        "  labels: {owners_file: x}\n  pagerduty_configs: [{routing_key: k, details: {log_file: x, files: [x]}}]\n"
+        "- {name: unused, webhook_configs: [{url_file: /nowhere}]}",
+        "--cluster.advertise-address=:9094",
+    )
     assert "webhook_configs[0].url_file" in check(f"  webhook_configs: [{{url_file: {folder}}}]")
-    assert "http_headers.a.files" in check("  webhook_configs: [{url: 'http://h', http_config: {http_headers: {a: {files: [x]}}}}]")
-    write(f"{folder}/tls.yml", "tls_server_config: {cert_file: lost.pem, key_file: lost.pem}\ntls_client_config: {}\n")
-    for flag in ("--web.external-url=host", "--web.listen-address=9093", "--cluster.listen-address=9094", "--cluster.peer=host",
-                 "--cluster.advertise-address=host:9094", f"--cluster.tls-config={folder}/tls.yml"):
+    assert "http_headers.a.files" in check(
+        "  webhook_configs: [{url: 'http://h', http_config: {http_headers: {a: {files: [x]}}}}]"
+    )
+    write(
+        f"{folder}/tls.yml",
+        "tls_server_config: {cert_file: lost.pem, key_file: lost.pem}\ntls_client_config: {}\n",
+    )
+    for flag in (
+        "--web.external-url=host",
+        "--web.listen-address=9093",
+        "--cluster.listen-address=9094",
+        "--cluster.peer=host",
+        "--cluster.advertise-address=host:9094",
+        f"--cluster.tls-config={folder}/tls.yml",
+    ):
         assert "level=ERROR" in check("", flag), flag
-    code, _, err = run([TOCSIN, "--config.check", f"--config.file={folder}/c.yml", f"--storage.path={TOCSIN}"])
+    code, _, err = run(
+        [TOCSIN, "--config.check", f"--config.file={folder}/c.yml", f"--storage.path={TOCSIN}"]
+    )
     assert code == 1 and "not a directory" in err, err
 
 

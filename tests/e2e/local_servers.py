@@ -2,6 +2,7 @@
 
 A gate lets a request pass when its check finds nothing wrong and answers 403 otherwise. What passed and what was refused, a
 failed TLS handshake too, is kept for the test to read."""
+
 import http.client
 import http.server
 import os
@@ -28,9 +29,27 @@ def text_of(path):
 class Authority:
     def __init__(self, name):
         self.folder = scratch()
-        self.crt, self.key = os.path.join(self.folder, "ca.crt"), os.path.join(self.folder, "ca.key")
-        self.openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2",
-                     "-keyout", self.key, "-out", self.crt, "-subj", f"/CN={name}")
+        self.crt, self.key = (
+            os.path.join(self.folder, "ca.crt"),
+            os.path.join(self.folder, "ca.key"),
+        )
+        self.openssl(
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-days",
+            "2",
+            "-keyout",
+            self.key,
+            "-out",
+            self.crt,
+            "-subj",
+            f"/CN={name}",
+        )
 
     @staticmethod
     def openssl(*args):
@@ -39,12 +58,45 @@ class Authority:
 
     def issue(self, name, san="DNS:localhost,IP:127.0.0.1", usage=None):
         """(certificate, key), files."""
-        crt, key, csr, ext = (os.path.join(self.folder, name + s) for s in (".crt", ".key", ".csr", ".ext"))
-        self.openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", key,
-                     "-out", csr, "-subj", f"/CN={name}")
-        write(ext, (f"subjectAltName={san}\n" if san else "") + (f"keyUsage={usage}\n" if usage else ""))
-        self.openssl("x509", "-req", "-in", csr, "-CA", self.crt, "-CAkey", self.key, "-CAcreateserial", "-days", "2",
-                     "-extfile", ext, "-out", crt)
+        crt, key, csr, ext = (
+            os.path.join(self.folder, name + s) for s in (".crt", ".key", ".csr", ".ext")
+        )
+        self.openssl(
+            "req",
+            "-new",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-keyout",
+            key,
+            "-out",
+            csr,
+            "-subj",
+            f"/CN={name}",
+        )
+        write(
+            ext,
+            (f"subjectAltName={san}\n" if san else "") + (f"keyUsage={usage}\n" if usage else ""),
+        )
+        self.openssl(
+            "x509",
+            "-req",
+            "-in",
+            csr,
+            "-CA",
+            self.crt,
+            "-CAkey",
+            self.key,
+            "-CAcreateserial",
+            "-days",
+            "2",
+            "-extfile",
+            ext,
+            "-out",
+            crt,
+        )
         return crt, key
 
 
@@ -69,7 +121,11 @@ class Request:
         tls = isinstance(handler.connection, ssl.SSLSocket)
         self.tls_version = handler.connection.version() if tls else None
         self.alpn = handler.connection.selected_alpn_protocol() if tls else None
-        self.client = dict(x[0] for x in handler.connection.getpeercert()["subject"]) if tls and handler.connection.getpeercert() else {}
+        self.client = (
+            dict(x[0] for x in handler.connection.getpeercert()["subject"])
+            if tls and handler.connection.getpeercert()
+            else {}
+        )
 
     def values(self, name):
         return [v for k, v in self.lines if k.lower() == name.lower()]
@@ -122,12 +178,15 @@ class Gate:
 
             def handle_error(self, request, client_address):
                 import sys
+
                 with gate.lock:
                     gate.refused.append(repr(sys.exc_info()[1]))
 
         self.server = Listener(("127.0.0.1", 0), Handler)
         self.port = self.server.server_address[1]
-        threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.2}, daemon=True).start()
+        threading.Thread(
+            target=self.server.serve_forever, kwargs={"poll_interval": 0.2}, daemon=True
+        ).start()
 
     def url(self, host="127.0.0.1", path="/"):
         return f"{'https' if self.tls else 'http'}://{host}:{self.port}{path}"
@@ -149,7 +208,11 @@ class Proxy(Gate):
 
     def forward(self, request):
         connection = http.client.HTTPConnection("127.0.0.1", self.to.port, timeout=10)
-        own = {k: v for k, v in request.lines if not k.lower().startswith("proxy-") and k.lower() != "content-length"}
+        own = {
+            k: v
+            for k, v in request.lines
+            if not k.lower().startswith("proxy-") and k.lower() != "content-length"
+        }
         path = "/" + request.path.split("/", 3)[3]
         connection.request(request.method, path, body=request.body, headers=own)
         answer = connection.getresponse()
@@ -172,7 +235,11 @@ class Proxy(Gate):
         handler.end_headers()
         handler.wfile.flush()
         import socket
-        near, far = handler.connection, socket.create_connection(("127.0.0.1", self.to.port), timeout=10)
+
+        near, far = (
+            handler.connection,
+            socket.create_connection(("127.0.0.1", self.to.port), timeout=10),
+        )
 
         def pump(source, target):
             try:
@@ -188,6 +255,7 @@ class Proxy(Gate):
                     s.shutdown(socket.SHUT_RDWR)
                 except OSError:
                     pass
+
         back = threading.Thread(target=pump, args=(far, near), daemon=True)
         back.start()
         pump(near, far)

@@ -3,6 +3,7 @@ queriers, a compactor. A week passes (without --long: 56 hours), two hours at a 
 (8) at work. Every answer is whole or says that it is not, and in the end every block can be read and no sample is missing.
 
 The command lines are the guide's, with a folder for each volume and a free port for each port. HASTE is what is added, so that a week takes minutes."""
+
 import os
 import random
 import re
@@ -11,23 +12,37 @@ import time
 import urllib.parse
 
 from compact_test import HOUR, dump, metas
-from harness import LONG_RUN, TOCSIN, Process, call, free_port, get_json, run, samples, scratch, wait_for
+from harness import (
+    LONG_RUN,
+    TOCSIN,
+    Process,
+    call,
+    free_port,
+    get_json,
+    run,
+    samples,
+    scratch,
+    wait_for,
+)
 from net_lib import Resolver, bind, need_own_mounts, own_mounts
 from s3_server import S3
 from tsdb_lib import write_request
 
 HOURS, KILLS = (7 * 24, 50) if LONG_RUN else (56, 8)
 STEP, SERIES, BLOCK = 300, 3, 2 * HOUR
-BUCKET, PORTS = "--objstore.config-file=/etc/thanos/objstore.yml", "--http-address=0.0.0.0:10902 --grpc-address=0.0.0.0:10901"
+BUCKET, PORTS = (
+    "--objstore.config-file=/etc/thanos/objstore.yml",
+    "--http-address=0.0.0.0:10902 --grpc-address=0.0.0.0:10901",
+)
 GUIDE = {
     "prometheus": "--config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus --storage.tsdb.retention.time=2h "
-                  "--storage.tsdb.min-block-duration=2h --storage.tsdb.max-block-duration=2h --web.enable-lifecycle",
+    "--storage.tsdb.min-block-duration=2h --storage.tsdb.max-block-duration=2h --web.enable-lifecycle",
     "sidecar": f"sidecar --prometheus.url=http://localhost:9090 --tsdb.path=/prometheus {BUCKET} {PORTS}",
     "query": "query --http-address=0.0.0.0:9090 --grpc-address=0.0.0.0:10901 --query.replica-label=replica "
-             "--store=dnssrv+_grpc._tcp.thanos-sidecar.monitoring.svc --store=dnssrv+_grpc._tcp.thanos-store.monitoring.svc",
+    "--store=dnssrv+_grpc._tcp.thanos-sidecar.monitoring.svc --store=dnssrv+_grpc._tcp.thanos-store.monitoring.svc",
     "store": f"store --data-dir=/var/thanos/store {BUCKET} {PORTS}",
     "compact": f"compact --data-dir=/var/thanos/compact {BUCKET} --http-address=0.0.0.0:10902 --wait "
-               "--retention.resolution-raw=30d --retention.resolution-5m=60d --retention.resolution-1h=1y",
+    "--retention.resolution-raw=30d --retention.resolution-5m=60d --retention.resolution-1h=1y",
 }
 HASTE = {
     "prometheus": "--web.enable-remote-write-receiver --storage.tsdb.block-reload-interval=200ms --web.listen-address=0.0.0.0:9090",
@@ -42,16 +57,26 @@ class Pod:
     def __init__(self, name, s3, name_server):
         self.root, self.containers = scratch(), {}
         self.ports = {port: free_port() for port in (9090, 10901, 10902)}
-        for path, text in (("/etc/thanos/objstore.yml", s3.config.replace("access_key: k", "access_key: " + name)),
-                           ("/etc/prometheus/prometheus.yml", f"global: {{external_labels: {{replica: {name}}}}}\n"),
-                           ("/etc/resolv.conf", f"nameserver {name_server}\n")):
+        for path, text in (
+            ("/etc/thanos/objstore.yml", s3.config.replace("access_key: k", "access_key: " + name)),
+            (
+                "/etc/prometheus/prometheus.yml",
+                f"global: {{external_labels: {{replica: {name}}}}}\n",
+            ),
+            ("/etc/resolv.conf", f"nameserver {name_server}\n"),
+        ):
             os.makedirs(os.path.dirname(self.root + path), exist_ok=True)
             with open(self.root + path, "w", encoding="ascii") as f:
                 f.write(text)
 
     def command(self, container):
-        line = f"{GUIDE[container]} {HASTE.get(container, '')}".replace("=/", f"={self.root}/").replace("0.0.0.0", "127.0.0.1")
-        return [os.path.abspath(TOCSIN), *re.sub(r":(\d+)", lambda port: f":{self.ports[int(port[1])]}", line).split()]
+        line = f"{GUIDE[container]} {HASTE.get(container, '')}".replace(
+            "=/", f"={self.root}/"
+        ).replace("0.0.0.0", "127.0.0.1")
+        return [
+            os.path.abspath(TOCSIN),
+            *re.sub(r":(\d+)", lambda port: f":{self.ports[int(port[1])]}", line).split(),
+        ]
 
     def enter(self):
         own_mounts()
@@ -60,7 +85,9 @@ class Pod:
     def start(self, container):
         if container in self.containers:
             self.containers[container].kill()
-        self.containers[container] = Process(self.command(container), name=container, cwd=self.root, preexec=self.enter)
+        self.containers[container] = Process(
+            self.command(container), name=container, cwd=self.root, preexec=self.enter
+        )
 
 
 class DeadlyS3(S3):
@@ -71,8 +98,15 @@ class DeadlyS3(S3):
         self.chance, self.victim, self.kills = random.Random(None if LONG_RUN else 1), None, 0
 
     def serve(self, request, body):
-        at_work = request.command in ("PUT", "DELETE") or (request.command == "GET" and request.path.endswith("/index"))
-        if at_work and "=compactor/" in request.headers["Authorization"] and self.kills < KILLS and self.chance.random() < 0.1:
+        at_work = request.command in ("PUT", "DELETE") or (
+            request.command == "GET" and request.path.endswith("/index")
+        )
+        if (
+            at_work
+            and "=compactor/" in request.headers["Authorization"]
+            and self.kills < KILLS
+            and self.chance.random() < 0.1
+        ):
             self.victim.containers["compact"].kill()
             self.kills += 1
             if self.chance.random() < 0.5:
@@ -87,10 +121,17 @@ def points(n, start, end):
 class World:
     def __init__(self):
         self.s3, name_server = DeadlyS3(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
-        self.servers, self.stores, self.queriers = ([Pod(f"{kind}-{i}", self.s3, name_server) for i in range(2)] for kind in ("prometheus", "store", "query"))
+        self.servers, self.stores, self.queriers = (
+            [Pod(f"{kind}-{i}", self.s3, name_server) for i in range(2)]
+            for kind in ("prometheus", "store", "query")
+        )
         self.compactor = self.s3.victim = Pod("compactor", self.s3, name_server)
-        services = {f"_grpc._tcp.thanos-{name}.monitoring.svc": [("pod.monitoring.svc", pod.ports[10901]) for pod in pods]
-                    for name, pods in (("sidecar", self.servers), ("store", self.stores))}
+        services = {
+            f"_grpc._tcp.thanos-{name}.monitoring.svc": [
+                ("pod.monitoring.svc", pod.ports[10901]) for pod in pods
+            ]
+            for name, pods in (("sidecar", self.servers), ("store", self.stores))
+        }
         Resolver(name_server, {"pod.monitoring.svc": ["127.0.0.1"], **services}.get)
         self.start = self.now = int(time.time()) // BLOCK * BLOCK - (HOURS + 2) * HOUR
         self.answers, self.ends = [], threading.Event()
@@ -106,18 +147,31 @@ class World:
     def deploy(self, pods, container, port):
         for pod in pods:
             pod.start(container)
-        self.wait(container, lambda: all(call(pod.ports[port], "GET", "/-/ready")[0] == 200 for pod in pods))
+        self.wait(
+            container,
+            lambda: all(call(pod.ports[port], "GET", "/-/ready")[0] == 200 for pod in pods),
+        )
 
     def wait(self, what, condition):
         """Meanwhile a compactor that was killed is started again."""
+
         def restart_and_look():
             if self.compactor.containers["compact"].p.poll() == -9:
                 self.compactor.start("compact")
             return condition()
+
         wait_for(what, restart_and_look, deadline=120, every=0.05)
 
     def write(self, seconds):
-        body = write_request([({"__name__": "m", "n": str(n)}, [(t * 1000, v) for t, v in points(n, self.now, self.now + seconds)]) for n in range(SERIES)])
+        body = write_request(
+            [
+                (
+                    {"__name__": "m", "n": str(n)},
+                    [(t * 1000, v) for t, v in points(n, self.now, self.now + seconds)],
+                )
+                for n in range(SERIES)
+            ]
+        )
         for pod in self.servers:
             assert call(pod.ports[9090], "POST", "/api/v1/write", body)[0] == 204
         self.now += seconds
@@ -127,7 +181,9 @@ class World:
         query = {"query": f"m[{end - self.start}s]", "time": end - 1}
         if store:
             query["storeMatch[]"] = f'{{__address__="127.0.0.1:{store.ports[10901]}"}}'
-        answer = get_json(querier.ports[9090], "/api/v1/query?" + urllib.parse.urlencode(query), timeout=120)
+        answer = get_json(
+            querier.ports[9090], "/api/v1/query?" + urllib.parse.urlencode(query), timeout=120
+        )
         found = [[(t, int(v)) for t, v in s["values"]] for s in answer["data"]["result"]]
         return found == [points(n, self.start, end) for n in range(SERIES)], "warnings" in answer
 
@@ -143,7 +199,10 @@ class World:
     def settle(self):
         """What takes minutes of two real hours: the block that was cut is shipped, and the gateways see it."""
         for querier, store in zip(self.queriers, self.stores):
-            self.wait("the block in the gateways", lambda q=querier, s=store: self.ask(q, self.now // BLOCK * BLOCK, s)[0])
+            self.wait(
+                "the block in the gateways",
+                lambda q=querier, s=store: self.ask(q, self.now // BLOCK * BLOCK, s)[0],
+            )
         self.await_answer("whole")
 
     def pass_hours(self, hours):
@@ -177,16 +236,34 @@ def test_nothing_is_lost_and_no_answer_is_wrong_unsaid():
     w.ends.set()
     w.asker.join()
     w.compactor.containers["compact"].kill()
-    code, out, err = run([arg for arg in w.compactor.command("compact") if arg != "--wait"], timeout=120)
+    code, out, err = run(
+        [arg for arg in w.compactor.command("compact") if arg != "--wait"], timeout=120
+    )
     assert code == 0, out + err
-    print(f"     {HOURS} hours, {w.s3.kills} kills; answers:", ", ".join(f"{w.answers.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")))
+    print(
+        f"     {HOURS} hours, {w.s3.kills} kills; answers:",
+        ", ".join(f"{w.answers.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")),
+    )
     assert "wrong" not in w.answers
     end = w.start + HOURS * HOUR
-    assert set(dump(w.s3.bucket(), all_blocks=True)) == set(dump(w.s3.bucket())) == \
-        {f'{{__name__="m", n="{n}"}} {v} {t}000' for n in range(SERIES) for t, v in points(n, w.start, end)}
+    assert (
+        set(dump(w.s3.bucket(), all_blocks=True))
+        == set(dump(w.s3.bucket()))
+        == {
+            f'{{__name__="m", n="{n}"}} {v} {t}000'
+            for n in range(SERIES)
+            for t, v in points(n, w.start, end)
+        }
+    )
 
     coarse = [m for m, _ in metas(w.s3.bucket()) if m["thanos"]["downsample"]["resolution"]]
     assert coarse or not LONG_RUN
     w.deploy(w.stores, "store", 10902)
     path = f"/api/v1/query?query=sum(sum_over_time(m[{HOURS}h]))&time={end - 0.001}&max_source_resolution=5m&partial_response=false&dedup=false"
-    wait_for("the same sum of downsampled blocks", lambda: get_json(w.queriers[0].ports[9090], path) == get_json(w.queriers[0].ports[9090], path.replace("=5m", "=0")))
+    wait_for(
+        "the same sum of downsampled blocks",
+        lambda: (
+            get_json(w.queriers[0].ports[9090], path)
+            == get_json(w.queriers[0].ports[9090], path.replace("=5m", "=0"))
+        ),
+    )

@@ -1,4 +1,5 @@
 """Against a real S3 server, if `minio` is on the PATH: over TLS and without, with each kind of encryption, blocks go up in parts, are compacted, and are read."""
+
 import base64
 import json
 import os
@@ -22,16 +23,44 @@ class Minio(Process):
         require_program("minio")
         certs, address = certificate() if tls else scratch(), f"127.0.0.1:{free_port()}"
         self.url = f"http{'s' * tls}://{address}/metrics"
-        self.config = {"bucket": "metrics", "endpoint": address, "access_key": USER, "secret_key": PASSWORD, "insecure": not tls, "part_size": 5 << 20}
+        self.config = {
+            "bucket": "metrics",
+            "endpoint": address,
+            "access_key": USER,
+            "secret_key": PASSWORD,
+            "insecure": not tls,
+            "part_size": 5 << 20,
+        }
         if tls:
             self.config["http_config"] = {"tls_config": {"ca_file": certs + "/public.crt"}}
-        super().__init__(["minio", "server", scratch(), "--address", address, "--certs-dir", certs], name="minio",
-                         env={"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_SITE_REGION": REGION, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off",
-                              "MINIO_KMS_SECRET_KEY": "key:" + base64.b64encode(bytes(32)).decode()})
+        super().__init__(
+            ["minio", "server", scratch(), "--address", address, "--certs-dir", certs],
+            name="minio",
+            env={
+                "MINIO_ROOT_USER": USER,
+                "MINIO_ROOT_PASSWORD": PASSWORD,
+                "MINIO_SITE_REGION": REGION,
+                "MINIO_BROWSER": "off",
+                "MINIO_UPDATE": "off",
+                "MINIO_KMS_SECRET_KEY": "key:" + base64.b64encode(bytes(32)).decode(),
+            },
+        )
         wait_for("the bucket", lambda: self.curl("-XPUT")[0] == 0, deadline=120, every=0.5)
 
     def curl(self, *more):
-        return run(["curl", "-fsk", "--aws-sigv4", f"aws:amz:{REGION}:s3", "-u", f"{USER}:{PASSWORD}", "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD", *more, self.url])
+        return run(
+            [
+                "curl",
+                "-fsk",
+                "--aws-sigv4",
+                f"aws:amz:{REGION}:s3",
+                "-u",
+                f"{USER}:{PASSWORD}",
+                "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD",
+                *more,
+                self.url,
+            ]
+        )
 
 
 def there_and_back(tls, **more):
@@ -39,15 +68,37 @@ def there_and_back(tls, **more):
     bucket = flag("S3", **minio.config, **more)
     with open(f"{data}/{next(metas(data))[0]['ulid']}/chunks/000001", "ab") as f:
         f.write(random.Random(1).randbytes(27 << 20))
-    shipper = server(data, free_port(), bucket, "--storage.tsdb.retention.time=100y", "--storage.tsdb.max-block-duration=2h")
-    wait_for("the uploads", lambda: shipper.output().count("upload new block") == 6 or "WARN" in shipper.output(), deadline=120)
+    shipper = server(
+        data,
+        free_port(),
+        bucket,
+        "--storage.tsdb.retention.time=100y",
+        "--storage.tsdb.max-block-duration=2h",
+    )
+    wait_for(
+        "the uploads",
+        lambda: shipper.output().count("upload new block") == 6 or "WARN" in shipper.output(),
+        deadline=120,
+    )
     assert "-6&#34;</ETag>" in minio.curl()[1], shipper.output()  # of six parts
     for _ in ("compacts", "deletes"):
         code, said = compact(bucket)
         assert code == 0, said
-    assert sum(not b["marks"] for b in json.loads(run([TOCSINCTL, "-o", "json", "bucket", "ls", bucket])[1])) == 3
-    found = ask(querier_of(role("store", bucket, f"--data-dir={scratch()}")), "m[12h]", START + 12 * HOUR - 1)["data"]["result"]
-    assert [s["values"] for s in found] == [[[t, str(t % 9973 + n)] for t in range(START, START + 12 * HOUR, 300)] for n in range(3)]
+    assert (
+        sum(
+            not b["marks"]
+            for b in json.loads(run([TOCSINCTL, "-o", "json", "bucket", "ls", bucket])[1])
+        )
+        == 3
+    )
+    found = ask(
+        querier_of(role("store", bucket, f"--data-dir={scratch()}")),
+        "m[12h]",
+        START + 12 * HOUR - 1,
+    )["data"]["result"]
+    assert [s["values"] for s in found] == [
+        [[t, str(t % 9973 + n)] for t in range(START, START + 12 * HOUR, 300)] for n in range(3)
+    ]
     code, said = compact(flag("S3", **{**minio.config, "secret_key": "another"}, region=REGION))
     assert code == 1 and "SignatureDoesNotMatch" in said, said
 
@@ -61,7 +112,10 @@ def test_with_the_servers_key_and_old_lists():
 
 
 def test_with_a_key_of_kms():
-    there_and_back(True, sse_config={"type": "SSE-KMS", "kms_key_id": "key", "kms_encryption_context": {"a": "b"}})
+    there_and_back(
+        True,
+        sse_config={"type": "SSE-KMS", "kms_key_id": "key", "kms_encryption_context": {"a": "b"}},
+    )
 
 
 def test_with_our_own_key():

@@ -9,11 +9,13 @@ PORT, WEB = 9094, 9093
 
 def into(space, resolv=None):
     """What a child does before it becomes the node: into the namespace, and with a resolv.conf of its own."""
+
     def before():
         enter(space)
         if resolv:
             own_mounts()
             bind(resolv, "/etc/resolv.conf")
+
     return before
 
 
@@ -24,11 +26,24 @@ class NetNode(Node):
 
     def begin(self, wait=True, **kept):
         peers = self.peers or [f"{n.host}:{PORT}" for n in self.cluster.nodes if n is not self]
-        flags = ["--cluster.settle-timeout=10s", f"--cluster.peer-timeout={self.cluster.peer_timeout}s",
-                 f"--web.listen-address={self.host}:{WEB}", *[f"--cluster.peer={p}" for p in peers], *self.more]
+        flags = [
+            "--cluster.settle-timeout=10s",
+            f"--cluster.peer-timeout={self.cluster.peer_timeout}s",
+            f"--web.listen-address={self.host}:{WEB}",
+            *[f"--cluster.peer={p}" for p in peers],
+            *self.more,
+        ]
         kept.setdefault("port", WEB)
-        Server.__init__(self, self.cluster.config, cluster=f"{self.host}:{PORT}", extra=flags, wait=False, name=f"node{self.index}",
-                        preexec=into(self.cluster.net.spaces[self.index], self.resolv), **kept)
+        Server.__init__(
+            self,
+            self.cluster.config,
+            cluster=f"{self.host}:{PORT}",
+            extra=flags,
+            wait=False,
+            name=f"node{self.index}",
+            preexec=into(self.cluster.net.spaces[self.index], self.resolv),
+            **kept,
+        )
 
     def ask(self, method, path, body=None):
         status, _, answer = call(WEB, method, path, body, timeout=3, host=self.host)
@@ -39,10 +54,14 @@ class NetNode(Node):
         return self.ask("GET", "/api/v2/status")["cluster"]
 
     def silences(self, state="active"):
-        return {s["id"] for s in self.ask("GET", "/api/v2/silences") if s["status"]["state"] == state}
+        return {
+            s["id"] for s in self.ask("GET", "/api/v2/silences") if s["status"]["state"] == state
+        }
 
     def make_silence(self, tag):
-        return self.ask("POST", "/api/v2/silences", silence({"tag": tag}, ends=time.time() + 30 * 86400))["silenceID"]
+        return self.ask(
+            "POST", "/api/v2/silences", silence({"tag": tag}, ends=time.time() + 30 * 86400)
+        )["silenceID"]
 
 
 class NetCluster(Cluster):
@@ -64,7 +83,11 @@ class NetCluster(Cluster):
 
     def fire(self, names, to=None, ends=None):
         for node in to or self.nodes:
-            node.ask("POST", "/api/v2/alerts", [alert(n, starts=time.time() - 1, ends=ends) for n in names])
+            node.ask(
+                "POST",
+                "/api/v2/alerts",
+                [alert(n, starts=time.time() - 1, ends=ends) for n in names],
+            )
 
     def end(self):
         for node in self.nodes:

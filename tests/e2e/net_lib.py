@@ -1,5 +1,6 @@
 """Machines of a test: network namespaces behind one bridge, children that start inside of one, a name server that answers what the
 test wants, a disk that can be filled. Tests are skipped without root or the ip program."""
+
 import atexit
 import ctypes
 import os
@@ -20,13 +21,19 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def ip(*args, space=None, check=True):
     """In a namespace, if one is named; ip's own -n wants to change the mounts of /, which a chroot does not allow."""
-    done = subprocess.run(["ip", *args], capture_output=True, text=True, preexec_fn=(lambda: enter(space)) if space else None)
+    done = subprocess.run(
+        ["ip", *args],
+        capture_output=True,
+        text=True,
+        preexec_fn=(lambda: enter(space)) if space else None,
+    )
     if check and done.returncode:
         pytest.skip(f"ip {' '.join(args)}: {done.stderr.strip()}")
 
 
 class Network:
     """A bridge that has `net`.1 here, and `count` namespaces behind it; the i-th has `net`.(10 + i)."""
+
     made = 0
 
     def __init__(self, net, count):
@@ -60,7 +67,13 @@ class Network:
         if rules:
             text += "table inet t {\n chain in {\n type filter hook input priority 0;\n"
             text += "".join(f"{r} drop\n" for r in rules) + " }\n}\n"
-        done = subprocess.run(["nft", "-f", "-"], input=text, capture_output=True, text=True, preexec_fn=lambda: enter(self.spaces[i]))
+        done = subprocess.run(
+            ["nft", "-f", "-"],
+            input=text,
+            capture_output=True,
+            text=True,
+            preexec_fn=lambda: enter(self.spaces[i]),
+        )
         if done.returncode:
             pytest.skip("nft: " + done.stderr.strip()[:200])
 
@@ -94,7 +107,9 @@ def _nothing_is_shared():
 def own_mounts():
     """For preexec: what is mounted from here on is seen by this child only. In a chroot whose root is no mount point the kernel
     cannot be asked for that; it holds where no mount of the machine is shared."""
-    if _libc.unshare(CLONE_NEWNS) or (_libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) and not _nothing_is_shared()):
+    if _libc.unshare(CLONE_NEWNS) or (
+        _libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) and not _nothing_is_shared()
+    ):
         os._exit(91)
 
 
@@ -106,8 +121,9 @@ def need_own_mounts():
 def bind(source, target, read_only=False):
     """For preexec, after own_mounts()."""
     source, target = os.fsencode(source), os.fsencode(target)
-    if _libc.mount(source, target, None, MS_BIND, None) or \
-            (read_only and _libc.mount(b"none", target, None, MS_BIND | MS_REMOUNT | MS_RDONLY, None)):
+    if _libc.mount(source, target, None, MS_BIND, None) or (
+        read_only and _libc.mount(b"none", target, None, MS_BIND | MS_REMOUNT | MS_RDONLY, None)
+    ):
         os._exit(92)
 
 
@@ -153,13 +169,15 @@ class Resolver:
     def name_of(q):
         labels, at = [], 12
         while q[at]:
-            labels.append(q[at + 1:at + 1 + q[at]].decode("ascii", "replace"))
+            labels.append(q[at + 1 : at + 1 + q[at]].decode("ascii", "replace"))
             at += 1 + q[at]
         return ".".join(labels).lower(), at + 5
 
     @staticmethod
     def service(name, port):
-        return struct.pack(">HHH", 0, 0, port) + b"".join(bytes([len(label)]) + label.encode() for label in (name + ".").split("."))
+        return struct.pack(">HHH", 0, 0, port) + b"".join(
+            bytes([len(label)]) + label.encode() for label in (name + ".").split(".")
+        )
 
     def serve(self):
         while not self.closed:
@@ -168,7 +186,7 @@ class Resolver:
             except TimeoutError:
                 continue
             name, end = self.name_of(q)
-            kind = struct.unpack(">H", q[end - 4:end - 2])[0]
+            kind = struct.unpack(">H", q[end - 4 : end - 2])[0]
             known = self.find(name)
             found = known if known and kind == (33 if isinstance(known[0], tuple) else 1) else []
             flags = 0x8583 if known is None else 0x8580

@@ -1,4 +1,5 @@
 """Debian's Prometheus with a rule that fires and then resolves -> tocsin -> a webhook: one call each, bodies complete."""
+
 import http.server
 import os
 import threading
@@ -43,9 +44,18 @@ def test_prometheus_fires_and_resolves_through_to_one_webhook_call_each():
         f.write(RULES)
     with open(config, "w", encoding="utf-8") as f:
         f.write(PROMETHEUS_CONFIG % {"rules": rules, "port": server.port, "target": target})
-    Process(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={folder}/data",
-             f"--web.listen-address=127.0.0.1:{free_port()}", "--rules.alert.resend-delay=1s"], name="prometheus")
+    Process(
+        [
+            "prometheus",
+            f"--config.file={config}",
+            f"--storage.tsdb.path={folder}/data",
+            f"--web.listen-address=127.0.0.1:{free_port()}",
+            "--rules.alert.resend-delay=1s",
+        ],
+        name="prometheus",
+    )
     wait_for("the firing call", lambda: sink.bodies(), 60)
+
     class Metrics(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)

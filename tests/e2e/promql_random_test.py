@@ -14,6 +14,7 @@ The two versions differ in places that docs/compatibility.md names; the generato
 
 TOCSIN_COUNT and TOCSIN_SEED select the queries. The long tier runs 100,000.
 """
+
 import math
 import random
 import re
@@ -30,15 +31,23 @@ SEED = integer_setting("SEED", 20240517)
 # ---- the data ----
 
 FAMILIES = {  # name: (type, labels of each series); the values of a family differ between its series at any time
-    "requests_total": [{"instance": f"i{i}", "job": f"j{i % 2}", "code": c} for i in range(4) for c in ("200", "404", "500")],
+    "requests_total": [
+        {"instance": f"i{i}", "job": f"j{i % 2}", "code": c}
+        for i in range(4)
+        for c in ("200", "404", "500")
+    ],
     "restarts_total": [{"instance": f"i{i}", "job": f"j{i % 2}"} for i in range(4)],
     "gaps_total": [{"instance": f"i{i}", "job": f"j{i % 2}"} for i in range(3)],
-    "temperature": [{"instance": f"i{i}", "job": f"j{i % 2}", "room": f"r{i % 3}"} for i in range(6)],
+    "temperature": [
+        {"instance": f"i{i}", "job": f"j{i % 2}", "room": f"r{i % 3}"} for i in range(6)
+    ],
     "steps": [{"instance": f"i{i}", "job": f"j{i % 2}"} for i in range(4)],
     "short_lived": [{"instance": f"i{i}"} for i in range(5)],
     "odd": [{"instance": f"i{i}"} for i in range(4)],
     "info": [{"instance": f"i{i}", "version": f"v{i % 2}"} for i in range(4)],
-    "latency_bucket": [{"instance": f"i{i}", "le": le} for i in range(2) for le in ("0.1", "0.5", "1", "5", "+Inf")],
+    "latency_bucket": [
+        {"instance": f"i{i}", "le": le} for i in range(2) for le in ("0.1", "0.5", "1", "5", "+Inf")
+    ],
 }
 
 
@@ -48,7 +57,13 @@ def series_values(r, name, k, labels):
     v = 1000000 + 1000 * k
     skip_until = 0
     for n in range(HOURS * 240):
-        t = start + n * 15000 + 7 + (0 if name == "temperature" else 1000 * (k % 5)) + r.randrange(3) * 10
+        t = (
+            start
+            + n * 15000
+            + 7
+            + (0 if name == "temperature" else 1000 * (k % 5))
+            + r.randrange(3) * 10
+        )
         if name == "requests_total":
             v += r.randrange(20)
         elif name == "restarts_total":
@@ -84,21 +99,78 @@ def write_data(path):
             for k, labels in enumerate(all_labels):
                 text = ",".join(f'{n}="{v}"' for n, v in labels.items())
                 for t, v in series_values(r, name, k, labels):
-                    shown = "NaN" if v != v else "+Inf" if v == math.inf else "-Inf" if v == -math.inf else repr(v)
+                    shown = (
+                        "NaN"
+                        if v != v
+                        else "+Inf"
+                        if v == math.inf
+                        else "-Inf"
+                        if v == -math.inf
+                        else repr(v)
+                    )
                     f.write(f"{name}{{{text}}} {shown} {t // 1000}.{t % 1000:03d}\n")
         f.write("# EOF\n")
 
 
 # ---- the generator ----
 
-PLAIN = ["requests_total", "restarts_total", "gaps_total", "temperature", "steps", "short_lived", "info", "latency_bucket"]
-EXACT_OVER_TIME = ["min_over_time", "max_over_time", "sum_over_time", "count_over_time", "last_over_time",
-                   "present_over_time", "changes", "resets"]
-ROUGH_OVER_TIME = ["avg_over_time", "stddev_over_time", "stdvar_over_time", "delta", "irate", "idelta", "deriv"]
+PLAIN = [
+    "requests_total",
+    "restarts_total",
+    "gaps_total",
+    "temperature",
+    "steps",
+    "short_lived",
+    "info",
+    "latency_bucket",
+]
+EXACT_OVER_TIME = [
+    "min_over_time",
+    "max_over_time",
+    "sum_over_time",
+    "count_over_time",
+    "last_over_time",
+    "present_over_time",
+    "changes",
+    "resets",
+]
+ROUGH_OVER_TIME = [
+    "avg_over_time",
+    "stddev_over_time",
+    "stdvar_over_time",
+    "delta",
+    "irate",
+    "idelta",
+    "deriv",
+]
 COUNTERS = ["requests_total", "restarts_total", "gaps_total", "latency_bucket"]
 EXACT_MATH = ["abs", "ceil", "floor", "sgn", "-"]
-ROUGH_MATH = ["exp", "ln", "log2", "log10", "sqrt", "sin", "cos", "tan", "atan", "sinh", "asinh", "deg", "rad", "round"]
-DATES = ["minute", "hour", "day_of_month", "day_of_week", "day_of_year", "days_in_month", "month", "year"]
+ROUGH_MATH = [
+    "exp",
+    "ln",
+    "log2",
+    "log10",
+    "sqrt",
+    "sin",
+    "cos",
+    "tan",
+    "atan",
+    "sinh",
+    "asinh",
+    "deg",
+    "rad",
+    "round",
+]
+DATES = [
+    "minute",
+    "hour",
+    "day_of_month",
+    "day_of_week",
+    "day_of_year",
+    "days_in_month",
+    "month",
+    "year",
+]
 LABELS = ["instance", "job", "code", "room", "version", "le"]
 
 
@@ -114,7 +186,12 @@ class Generator:
 
     def duration(self, inside, low=20, high=3600):
         n = int(math.exp(self.r.uniform(math.log(low), math.log(high))))
-        text = self.pick(f"{n}s", f"{n}s", f"{max(1, n // 60)}m", f"{n // 60}m{n % 60}s" if n >= 60 and n % 60 else f"{n}s")
+        text = self.pick(
+            f"{n}s",
+            f"{n}s",
+            f"{max(1, n // 60)}m",
+            f"{n // 60}m{n % 60}s" if n >= 60 and n % 60 else f"{n}s",
+        )
         return text + ("1ms" if inside else "")
 
     def matchers(self, family):
@@ -124,8 +201,17 @@ class Generator:
             value = labels[name]
             if name == "le":
                 continue
-            out.append(self.pick(f'{name}="{value}"', f'{name}!="{value}"', f'{name}=~"{value[0]}.*"', f'{name}=~"{value}|zz"',
-                                 f'{name}!~"{value}.?"', f'{name}=~".+"', f'{name}!=""'))
+            out.append(
+                self.pick(
+                    f'{name}="{value}"',
+                    f'{name}!="{value}"',
+                    f'{name}=~"{value[0]}.*"',
+                    f'{name}=~"{value}|zz"',
+                    f'{name}!~"{value}.?"',
+                    f'{name}=~".+"',
+                    f'{name}!=""',
+                )
+            )
         return out
 
     def modifier(self, pinned=True):
@@ -133,7 +219,9 @@ class Generator:
         if self.r.random() < 0.12:
             out += f" offset {self.pick('', '', '-')}{self.r.randrange(1, 1800)}s"
         if pinned and self.r.random() < 0.08:
-            out += self.pick(f" @ {END - self.r.randrange(0, HOURS * 3600)}.5", " @ start()", " @ end()")
+            out += self.pick(
+                f" @ {END - self.r.randrange(0, HOURS * 3600)}.5", " @ start()", " @ end()"
+            )
         return out
 
     def selector(self, inside, families=PLAIN, suffix="", pinned=True):
@@ -141,12 +229,17 @@ class Generator:
             return '{__name__=~"steps|info"}' + self.modifier(pinned)
         family = self.r.choice(families)
         found = self.matchers(family)
-        return family + ("{" + ",".join(found) + "}" if found else "") + suffix + self.modifier(pinned)
+        return (
+            family + ("{" + ",".join(found) + "}" if found else "") + suffix + self.modifier(pinned)
+        )
 
     def matrix(self, depth, exact, inside):
         if depth > 0 and self.r.random() < 0.2:
             step = self.pick("", "10s", "30s", "1m", "77s")
-            return (f"({self.vector(depth - 1, exact, True)})[{self.duration(inside, 60, 2400)}:{step}]" + self.modifier())
+            return (
+                f"({self.vector(depth - 1, exact, True)})[{self.duration(inside, 60, 2400)}:{step}]"
+                + self.modifier()
+            )
         return self.selector(inside, suffix=f"[{self.duration(inside)}]")
 
     def grouping(self):
@@ -156,7 +249,11 @@ class Generator:
         return f" {self.pick('by', 'by', 'without')} ({', '.join(names)}) "
 
     def aggregate(self, depth, exact, inside):
-        op = self.r.choice(["sum", "min", "max", "count", "group"] if exact else ["sum", "avg", "min", "max", "count", "stddev", "stdvar", "group"])
+        op = self.r.choice(
+            ["sum", "min", "max", "count", "group"]
+            if exact
+            else ["sum", "avg", "min", "max", "count", "stddev", "stdvar", "group"]
+        )
         grouping = self.grouping()
         return f"{op}{grouping}({self.vector(depth - 1, exact, inside)})"
 
@@ -176,10 +273,19 @@ class Generator:
         return self.pick(
             f'label_replace({inner}, "{self.pick("new", "job", "instance")}", "x-$1", "instance", "i([0-2])")',
             f'label_replace({inner}, "room", "", "room", ".*")',
-            f'label_join({inner}, "joined", "{self.pick("-", "", ",")}", "job", "instance")')
+            f'label_join({inner}, "joined", "{self.pick("-", "", ",")}", "job", "instance")',
+        )
 
     def matching(self):
-        return self.pick("", "", " on (instance) ", " on (instance, job) ", " ignoring (code) ", " ignoring (room, code, version, le) ", " on () ")
+        return self.pick(
+            "",
+            "",
+            " on (instance) ",
+            " on (instance, job) ",
+            " ignoring (code) ",
+            " ignoring (room, code, version, le) ",
+            " on () ",
+        )
 
     def binary(self, depth, exact, inside):
         kind = self.r.randrange(4)
@@ -192,7 +298,9 @@ class Generator:
             right = self.scalar(depth - 1, True, inside) if self.r.random() < 0.6 else None
             left = self.vector(depth - 1, True, inside)
             if right:
-                return f"({left} {op} {right})" if self.r.random() < 0.7 else f"({right} {op} {left})"
+                return (
+                    f"({left} {op} {right})" if self.r.random() < 0.7 else f"({right} {op} {left})"
+                )
             return f"({left} {op}{self.matching()} {self.vector(depth - 1, True, inside)})"
         op = self.r.choice(["+", "-", "*"] if exact else ["+", "-", "*", "/", "%", "^"])
         if op in ("%", "^", "*"):
@@ -201,14 +309,23 @@ class Generator:
         if kind == 2:
             right = self.scalar(depth - 1, exact, inside)
             return f"({left} {op} {right})"
-        on = self.pick(self.matching(), self.matching(), " on (instance) group_left () ", " on (instance) group_right (version) ",
-                       " ignoring (code, room, version) group_left (job) ")
+        on = self.pick(
+            self.matching(),
+            self.matching(),
+            " on (instance) group_left () ",
+            " on (instance) group_right (version) ",
+            " ignoring (code, room, version) group_left (job) ",
+        )
         return f"({left} {op}{on} {right})"
 
     def scalar(self, depth, exact, inside):
         kind = self.r.randrange(8)
         if kind < 4 or depth <= 0:
-            return self.pick("0", "1", "2", "-1", "10", "1000100", "0.5", "1e3", "0x1F") if exact else self.pick("0.1", "3", "7e-3", "pi()", "1e6")
+            return (
+                self.pick("0", "1", "2", "-1", "10", "1000100", "0.5", "1e3", "0x1F")
+                if exact
+                else self.pick("0.1", "3", "7e-3", "pi()", "1e6")
+            )
         if kind == 4:
             return f"scalar({self.vector(depth - 1, exact, inside)})"
         if kind == 5:
@@ -227,10 +344,16 @@ class Generator:
         if kind == 0:
             inner = self.vector(depth - 1, exact, inside)
             low, high = self.pick("0", "-3", "5"), self.pick("100", "1000050", "2")
-            return self.pick(f"clamp({inner}, {low}, {high})", f"clamp_min({inner}, {low})", f"clamp_max({inner}, {high})")
+            return self.pick(
+                f"clamp({inner}, {low}, {high})",
+                f"clamp_min({inner}, {low})",
+                f"clamp_max({inner}, {high})",
+            )
         if kind == 1:
             inner = self.vector(depth - 1, True, inside)
-            return self.pick(f"absent({inner})", f"absent_over_time({self.matrix(depth - 1, True, inside)})")
+            return self.pick(
+                f"absent({inner})", f"absent_over_time({self.matrix(depth - 1, True, inside)})"
+            )
         if kind == 2:
             return f"(timestamp({self.selector(inside, pinned=False)}) - 1700000000)"
         if kind == 3:
@@ -278,16 +401,26 @@ class Generator:
                 text = self.matrix(2, True, False)
             return "query", {"query": text, "time": f"{end:.1f}"}
         step = self.pick(1, 7, 15, 30, 60, 60, 300)
-        return "query_range", {"query": text, "start": f"{end - step * self.r.randrange(1, 60):.1f}", "end": f"{end:.1f}", "step": step}
+        return "query_range", {
+            "query": text,
+            "start": f"{end - step * self.r.randrange(1, 60):.1f}",
+            "end": f"{end:.1f}",
+            "step": step,
+        }
 
 
 # ---- asking and comparing ----
 
 COMPARISON = re.compile("[<>]|[!=]=(?!~)")
 
+
 def ask(connection, path, params):
-    connection.request("POST", "/api/v1/" + path, urllib.parse.urlencode(params),
-                       {"Content-Type": "application/x-www-form-urlencoded"})
+    connection.request(
+        "POST",
+        "/api/v1/" + path,
+        urllib.parse.urlencode(params),
+        {"Content-Type": "application/x-www-form-urlencoded"},
+    )
     return json.loads(connection.getresponse().read())
 
 
@@ -313,12 +446,18 @@ def difference(query, want, got):
             return None
         return f"{want['status']} {want.get('error', '')[:200]!r} but {got['status']} {got.get('error', '')[:200]!r}"
     if want["status"] != "success":
-        return None if want["errorType"] == got["errorType"] else f"{want['errorType']} but {got['errorType']}"
+        return (
+            None
+            if want["errorType"] == got["errorType"]
+            else f"{want['errorType']} but {got['errorType']}"
+        )
     if want["data"]["resultType"] != got["data"]["resultType"]:
         return "types"
     a, b = rows(want["data"]), rows(got["data"])
     if set(a) != set(b):
-        return f"series: missing {sorted(set(a) - set(b))[:3]}, too many {sorted(set(b) - set(a))[:3]}"
+        return (
+            f"series: missing {sorted(set(a) - set(b))[:3]}, too many {sorted(set(b) - set(a))[:3]}"
+        )
     for key, want_points in a.items():
         got_points = b[key]
         if [t for t, _ in want_points] != [t for t, _ in got_points]:
@@ -333,8 +472,17 @@ def difference(query, want, got):
 def test_random_queries_give_what_prometheus_gives():
     folder = scratch()
     write_data(os.path.join(folder, "in.om"))
-    code, _, err = run(["promtool", "tsdb", "create-blocks-from", "openmetrics", os.path.join(folder, "in.om"), os.path.join(folder, "data")],
-                       timeout=120)
+    code, _, err = run(
+        [
+            "promtool",
+            "tsdb",
+            "create-blocks-from",
+            "openmetrics",
+            os.path.join(folder, "in.om"),
+            os.path.join(folder, "data"),
+        ],
+        timeout=120,
+    )
     assert code == 0, err
     config = os.path.join(folder, "prometheus.yml")
     with open(config, "w", encoding="utf-8") as f:
@@ -343,8 +491,16 @@ def test_random_queries_give_what_prometheus_gives():
     for name, binary in (("prometheus", "prometheus"), ("tocsin", TOCSIN)):
         own, port = os.path.join(folder, name), free_port()
         shutil.copytree(os.path.join(folder, "data"), own)
-        Process([binary, f"--config.file={config}", f"--storage.tsdb.path={own}", "--storage.tsdb.retention.time=100y",
-                 f"--web.listen-address=127.0.0.1:{port}"], name=name)
+        Process(
+            [
+                binary,
+                f"--config.file={config}",
+                f"--storage.tsdb.path={own}",
+                "--storage.tsdb.retention.time=100y",
+                f"--web.listen-address=127.0.0.1:{port}",
+            ],
+            name=name,
+        )
         wait_for(f"{name} ready", lambda: call(port, "GET", "/-/ready", timeout=2)[0] == 200, 60)
         connections.append(http.client.HTTPConnection("127.0.0.1", port, timeout=60))
     differ = errors = empty = 0
@@ -358,6 +514,9 @@ def test_random_queries_give_what_prometheus_gives():
             differ += 1
             if differ <= 20:
                 print(f"seed {SEED + n}: {path} {json.dumps(params)}\n    {problem}", flush=True)
-    print(f"{COUNT} queries from seed {SEED}: {differ} differ; {errors} are errors, {empty} give nothing", flush=True)
+    print(
+        f"{COUNT} queries from seed {SEED}: {differ} differ; {errors} are errors, {empty} give nothing",
+        flush=True,
+    )
     assert differ == 0, differ
     assert errors + empty < COUNT / 2, "most queries should say something"

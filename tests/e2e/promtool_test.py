@@ -1,5 +1,6 @@
 """tocsinctl as promtool: checks of configurations and rules, unit tests of rules. What Debian's promtool can, it is asked as well: the
 same exit code and the same stdout, but for the lines without text, which newer ones place otherwise."""
+
 import collections
 import http.server
 import json
@@ -16,12 +17,12 @@ from harness import CASES, TOCSINCTL, Server, Sink, require_program, run, scratc
 
 FILES = {
     "prometheus.yml": "global: {scrape_interval: 10m}\nrule_files: [rules.yml]\n"
-                      "scrape_configs: [{job_name: a, static_configs: [{targets: ['a:1']}]}]\n",
+    "scrape_configs: [{job_name: a, static_configs: [{targets: ['a:1']}]}]\n",
     "no-rules.yml": "rule_files: [missing.yml]\n",
     "broken.yml": "scrape_configs: [{job_name: a}, {job_name: a}]\n",
     "key-alone.yml": "scrape_configs: [{job_name: a, tls_config: {key_file: k}}]\n",
     "rules.yml": "groups:\n- name: g\n  rules:\n  - {record: 'job:up:sum', expr: sum by (job) (up)}\n"
-                 "  - {alert: Down, expr: up == 0, for: 2m, annotations: {summary: '{{ $labels.job }} is {{ $value }}'}}\n",
+    "  - {alert: Down, expr: up == 0, for: 2m, annotations: {summary: '{{ $labels.job }} is {{ $value }}'}}\n",
     "twice.yml": "groups:\n- name: g\n  rules:\n  - {record: x, expr: up, labels: {a: b}}\n  - {record: x, expr: up == 1, labels: {a: b}}\n",
     "bad-rules.yml": "groups:\n- name: g\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: A, expr: up, labels: {l: '{{ $nope }}'}}\n",
     "extra.yml": "groups:\n- {name: g, owner: me, rules: [{record: x, expr: up}]}\n",
@@ -85,7 +86,12 @@ def test_the_same_as_debians_promtool():
     for line in COMMANDS.strip().splitlines():
         want, got = ask(peer, at, *line.split()), ctl(at, *line.split())
         lint = "--lint-fatal" in line  # 3 since 3.x
-        assert lint or want.returncode == got.returncode, (line, want.returncode, got.returncode, got.stderr)
+        assert lint or want.returncode == got.returncode, (
+            line,
+            want.returncode,
+            got.returncode,
+            got.stderr,
+        )
         old = re.sub(r"^Unit Testing: .*\n|^\n", "", want.stdout, flags=re.M)
         assert old == re.sub(r"^\n", "", got.stdout, flags=re.M), (line, old, got.stdout)
 
@@ -95,7 +101,17 @@ def test_lint_has_an_exit_code_of_its_own():
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "twice.yml").returncode == 0
-    assert ctl(at, "check", "config", "--lint=too-long-scrape-interval", "--lint-fatal", "prometheus.yml").returncode == 3
+    assert (
+        ctl(
+            at,
+            "check",
+            "config",
+            "--lint=too-long-scrape-interval",
+            "--lint-fatal",
+            "prometheus.yml",
+        ).returncode
+        == 3
+    )
     assert ctl(at, "check", "rules", "extra.yml").returncode == 1
     assert ctl(at, "check", "rules", "--ignore-unknown-fields", "extra.yml").returncode == 0
 
@@ -104,7 +120,10 @@ def test_unit_tests_say_what_differs():
     at = folder()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
-    assert 'Labels:{alertname="Down", job="c"}' in got.stderr and 'Annotations:{summary="b is 0"}' in got.stderr, got.stderr
+    assert (
+        'Labels:{alertname="Down", job="c"}' in got.stderr
+        and 'Annotations:{summary="b is 0"}' in got.stderr
+    ), got.stderr
     suite = ET.parse(os.path.join(at, "out.xml")).getroot()[0]
     assert (suite.get("tests"), suite.get("failures")) == ("2", "1")
     assert [len(case) for case in suite] == [0, 1]
@@ -113,16 +132,27 @@ def test_unit_tests_say_what_differs():
     with open(os.path.join(at, "rules.yml"), "a", encoding="utf-8") as f:
         f.write("  - {alert: Never, expr: up > 2}\n  - {record: 'up:none', expr: up > 2}\n")
     got = ctl(at, "test", "rules", "--run=goes", "--coverage", "test.yml").stdout
-    assert "COVERAGE: 2 of 4 rules" in got and "rules.yml:6: alert Never" in got and "rules.yml:7: record up:none" in got, got
+    assert (
+        "COVERAGE: 2 of 4 rules" in got
+        and "rules.yml:6: alert Never" in got
+        and "rules.yml:7: record up:none" in got
+    ), got
 
 
 def test_input_series_are_read_as_promtool_reads_them():
     at = folder()
 
     def run_test(series, expected, *flags):
-        test = {"input_series": [{"series": s, "values": v} for s, v in series],
-                "promql_expr_test": [{"expr": "{__name__=~'a|b'}", "eval_time": "2m",
-                                      "exp_samples": [{"labels": s, "value": v} for s, v in expected]}]}
+        test = {
+            "input_series": [{"series": s, "values": v} for s, v in series],
+            "promql_expr_test": [
+                {
+                    "expr": "{__name__=~'a|b'}",
+                    "eval_time": "2m",
+                    "exp_samples": [{"labels": s, "value": v} for s, v in expected],
+                }
+            ],
+        }
         with open(os.path.join(at, "input.yml"), "w", encoding="utf-8") as f:
             json.dump({"tests": [test]}, f)
         return ctl(at, "test", "rules", *flags, "input.yml").stderr
@@ -145,41 +175,73 @@ def test_recorded_unit_tests_end_as_upstreams():
 
 
 def test_metrics_are_linted_and_counted():
-    page = ("# TYPE reqs counter\nreqs{aB=\"x\"} 1\n# HELP h x\n# TYPE h histogram\nh_bucket{le=\"+Inf\"} 2\nh_sum 3\nh_count 2\n"
-            "# HELP disk_kilobytes x\ndisk_kilobytes 5\n")
+    page = (
+        '# TYPE reqs counter\nreqs{aB="x"} 1\n# HELP h x\n# TYPE h histogram\nh_bucket{le="+Inf"} 2\nh_sum 3\nh_count 2\n'
+        "# HELP disk_kilobytes x\ndisk_kilobytes 5\n"
+    )
     got = ask(TOCSINCTL, scratch(), "check", "metrics", "--extended", stdin=page)
     assert got.returncode == 3
     assert got.stderr.splitlines() == [
         "disk_kilobytes is measured in kilobytes; convert it to bytes",
         "reqs has a camelCase label; separate words with underscores",
         "reqs has no HELP line",
-        "reqs is a counter, but its name does not end in _total"], got.stderr
+        "reqs is a counter, but its name does not end in _total",
+    ], got.stderr
     assert [line.split() for line in got.stdout.splitlines()] == [
-        ["Metric", "Cardinality", "Percentage"], ["h", "3", "60.00%"], ["reqs", "1", "20.00%"], ["disk_kilobytes", "1", "20.00%"],
-        ["Total", "5", "100%"]], got.stdout
+        ["Metric", "Cardinality", "Percentage"],
+        ["h", "3", "60.00%"],
+        ["reqs", "1", "20.00%"],
+        ["disk_kilobytes", "1", "20.00%"],
+        ["Total", "5", "100%"],
+    ], got.stdout
 
 
 def test_a_page_is_read_as_the_pushgateway_reads_it():
     at = scratch()
-    for page, says in (("a 1", "1: unexpected end of input stream"),
-                       ("# HELP a x\n\n# HELP a y\n", '3: second HELP line for metric name "a"'),
-                       ("a 1\n# TYPE a gauge\n", '2: second TYPE line for metric name "a", or TYPE reported after samples'),
-                       ('a{b="1",b="2"} 1\n', '1: duplicate label names for metric "a"'),
-                       ('a{b="C:\\dir"} 1\n', "1: invalid escape sequence '\\d'"),
-                       ('a{b="c"\n', '1: unexpected end of label value "c"'),
-                       ("a{b\n", "1: expected '=' after label name, found '\\n'"),
-                       ("a 1 \n", '1: expected integer as timestamp, got ""'),
-                       ('# TYPE h histogram\nh_bucket{le="x"} 1\n', "2: expected float as value for 'le' label, got \"x\"")):
+    for page, says in (
+        ("a 1", "1: unexpected end of input stream"),
+        ("# HELP a x\n\n# HELP a y\n", '3: second HELP line for metric name "a"'),
+        (
+            "a 1\n# TYPE a gauge\n",
+            '2: second TYPE line for metric name "a", or TYPE reported after samples',
+        ),
+        ('a{b="1",b="2"} 1\n', '1: duplicate label names for metric "a"'),
+        ('a{b="C:\\dir"} 1\n', "1: invalid escape sequence '\\d'"),
+        ('a{b="c"\n', '1: unexpected end of label value "c"'),
+        ("a{b\n", "1: expected '=' after label name, found '\\n'"),
+        ("a 1 \n", '1: expected integer as timestamp, got ""'),
+        (
+            '# TYPE h histogram\nh_bucket{le="x"} 1\n',
+            "2: expected float as value for 'le' label, got \"x\"",
+        ),
+    ):
         got = ask(TOCSINCTL, at, "check", "metrics", stdin=page)
-        assert (got.returncode, got.stderr) == (1, f"error while linting: text format parsing error in line {says}\n"), (page, got)
-    got = ask(TOCSINCTL, at, "check", "metrics", stdin='  # HELP "a.b" x\n  # TYPE "a.b" Gauge\n  {"a.b", c = "d",} 1 5\n  ')
+        assert (got.returncode, got.stderr) == (
+            1,
+            f"error while linting: text format parsing error in line {says}\n",
+        ), (page, got)
+    got = ask(
+        TOCSINCTL,
+        at,
+        "check",
+        "metrics",
+        stdin='  # HELP "a.b" x\n  # TYPE "a.b" Gauge\n  {"a.b", c = "d",} 1 5\n  ',
+    )
     assert got.returncode == 0, got
 
 
 class Api(http.server.BaseHTTPRequestHandler):
     """Behind a proxy that lets GET through, and nothing below /closed."""
-    histogram = {"count": "3", "sum": "4.5", "buckets": [[3, "-1e-128", "1e-128", "1"], [0, "1", "2", "2"]]}
-    result = [{"metric": {"a": "<", "a1": "x"}, "values": [[1.5, "1e-07"]]}, {"metric": {"b": "1"}, "histograms": [[2, histogram]]}]
+
+    histogram = {
+        "count": "3",
+        "sum": "4.5",
+        "buckets": [[3, "-1e-128", "1e-128", "1"], [0, "1", "2", "2"]],
+    }
+    result = [
+        {"metric": {"a": "<", "a1": "x"}, "values": [[1.5, "1e-07"]]},
+        {"metric": {"b": "1"}, "histograms": [[2, histogram]]},
+    ]
 
     def answer(self, status, body):
         self.send_response(status)
@@ -192,7 +254,12 @@ class Api(http.server.BaseHTTPRequestHandler):
         self.answer(401 if self.path.startswith("/closed") else 405, "no\n")
 
     def do_GET(self):
-        self.answer(200, json.dumps({"status": "success", "data": {"resultType": "matrix", "result": self.result}}))
+        self.answer(
+            200,
+            json.dumps(
+                {"status": "success", "data": {"resultType": "matrix", "result": self.result}}
+            ),
+        )
 
     def log_message(self, *_):
         pass
@@ -207,11 +274,18 @@ def serve(handler):
 def test_answers_are_shown_as_promtool_shows_them():
     at, url = scratch(), serve(Api)
     got = ctl(at, "query", "range", "--step=0.5s", url, "x")
-    assert got.stdout == ('{b="1"} =>\nCount: 3.000000, Sum: 4.500000, Buckets: [[-1e-128,1e-128]:1 (1,2]:2] @[2]\n'
-                          '{a1="x", a="<"} =>\n0.0000001 @[1.5]\n'), got
+    assert got.stdout == (
+        '{b="1"} =>\nCount: 3.000000, Sum: 4.500000, Buckets: [[-1e-128,1e-128]:1 (1,2]:2] @[2]\n'
+        '{a1="x", a="<"} =>\n0.0000001 @[1.5]\n'
+    ), got
     got = ctl(at, "query", "-o", "json", "range", url, "x")
-    assert got.stdout.startswith('[{"metric":{"a":"\\u003c","a1":"x"},"values":[[1.5,"0.0000001"]]},'), got
-    assert "query error: client_error: client error: 401 (detail: no)" in ctl(at, "query", "instant", url + "/closed", "x").stderr
+    assert got.stdout.startswith(
+        '[{"metric":{"a":"\\u003c","a1":"x"},"values":[[1.5,"0.0000001"]]},'
+    ), got
+    assert (
+        "query error: client_error: client error: 401 (detail: no)"
+        in ctl(at, "query", "instant", url + "/closed", "x").stderr
+    )
 
 
 def test_a_backfill_may_take_longer_than_one_request():
@@ -223,15 +297,28 @@ def test_a_backfill_may_take_longer_than_one_request():
             time.sleep(0.1)
             self.do_GET()
 
-    got = ctl(folder(), "--timeout=3s", "tsdb", "create-blocks-from", "rules", "--url", serve(Slow), "--start=0", f"--end={32 * 7200}", "rules.yml")
+    got = ctl(
+        folder(),
+        "--timeout=3s",
+        "tsdb",
+        "create-blocks-from",
+        "rules",
+        "--url",
+        serve(Slow),
+        "--start=0",
+        f"--end={32 * 7200}",
+        "rules.yml",
+    )
     assert got.returncode == 0, got
 
 
 def test_discovery_shows_what_relabeling_makes():
     at = folder()
     with open(os.path.join(at, "sd.yml"), "w", encoding="utf-8") as f:
-        f.write("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['x:1', 'y:2'], labels: {zone: eu}}]\n"
-                "  relabel_configs: [{source_labels: [__address__], regex: 'y.*', action: drop}]\n")
+        f.write(
+            "scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['x:1', 'y:2'], labels: {zone: eu}}]\n"
+            "  relabel_configs: [{source_labels: [__address__], regex: 'y.*', action: drop}]\n"
+        )
     found = json.loads(ctl(at, "check", "service-discovery", "sd.yml", "a").stdout)
     assert found[0]["labels"]["instance"] == "x:1", found
     assert found[0]["discoveredLabels"]["__address__"] == "x:1" and found[1]["labels"] == {}, found
@@ -246,42 +333,110 @@ def test_a_push_is_repeated_while_the_server_is_busy():
 
 
 def test_what_is_pushed_can_be_asked_for():
-    server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"])
+    server = Server(
+        "global: {}\n",
+        extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"],
+    )
     url = f"http://127.0.0.1:{server.port}"
     at = folder()
-    page = "# TYPE h_bucket gauge\n" + "".join(f'h_bucket{{le="{le}"}} {n}\n' for le, n in (("1", 3), ("2", 3), ("+Inf", 9)))
+    page = "# TYPE h_bucket gauge\n" + "".join(
+        f'h_bucket{{le="{le}"}} {n}\n' for le, n in (("1", 3), ("2", 3), ("+Inf", 9))
+    )
     for _ in range(2):
-        assert ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=mine", stdin=page).returncode == 0
+        assert (
+            ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=mine", stdin=page).returncode
+            == 0
+        )
         time.sleep(0.01)  # samples of one millisecond would be duplicates
     assert ctl(at, "check", "ready", "--url", url).returncode == 0
-    assert ctl(at, "query", "instant", url, 'sum(h_bucket{job="mine"})').stdout.startswith("{} => 15 @["), server.output()
-    got = ctl(at, "query", "analyze", f"--server={url}", "--type=histogram", "--match=h_bucket", "--duration=1m")
+    assert ctl(at, "query", "instant", url, 'sum(h_bucket{job="mine"})').stdout.startswith(
+        "{} => 15 @["
+    ), server.output()
+    got = ctl(
+        at,
+        "query",
+        "analyze",
+        f"--server={url}",
+        "--type=histogram",
+        "--match=h_bucket",
+        "--duration=1m",
+    )
     assert '- h_bucket{job="mine"} (classic): 2/2.000/2/3\n' in got.stdout, got
     assert ctl(at, "debug", "metrics", url).returncode == 0
     with tarfile.open(os.path.join(at, "debug.tar.gz")) as archive:
         assert b"prometheus_tsdb" in archive.extractfile("metrics.txt").read()
-    start, end = str(int(time.time()) - 60), str(int(time.time()) + 2)  # the group's turns lie anywhere in a second
+    start, end = (
+        str(int(time.time()) - 60),
+        str(int(time.time()) + 2),
+    )  # the group's turns lie anywhere in a second
     with open(os.path.join(at, "record.yml"), "w", encoding="utf-8") as f:
-        f.write("groups: [{name: g, interval: 1s, rules: [{record: 'h:sum', expr: sum(h_bucket), labels: {a: b}}]}]\n")
-    got = ctl(at, "tsdb", "create-blocks-from", "rules", "--url", url, "--start", start, "--end", end, "--output-dir=out", "record.yml")
+        f.write(
+            "groups: [{name: g, interval: 1s, rules: [{record: 'h:sum', expr: sum(h_bucket), labels: {a: b}}]}]\n"
+        )
+    got = ctl(
+        at,
+        "tsdb",
+        "create-blocks-from",
+        "rules",
+        "--url",
+        url,
+        "--start",
+        start,
+        "--end",
+        end,
+        "--output-dir=out",
+        "record.yml",
+    )
     assert got.returncode == 0, got
     assert '{__name__="h:sum", a="b"} 15 ' in ctl(at, "tsdb", "dump", "out").stdout
 
     page = '# TYPE took histogram\ntook_bucket{job="own",le="1.0"} 1\ntook_count{job="own"} 2\n'
     assert ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=a,b", stdin=page).returncode == 0
     assert ctl(at, "query", "series", url, "--match=took_bucket").stdout.splitlines() == [
-        '{__name__="took_bucket", exported_job="own", job="a,b", le="%s"}' % le for le in ("+Inf", "1")]
+        '{__name__="took_bucket", exported_job="own", job="a,b", le="%s"}' % le
+        for le in ("+Inf", "1")
+    ]
 
     with open(os.path.join(at, "b.yml"), "w", encoding="utf-8") as f:
-        f.write('groups: [{name: g, interval: 1h, rules: [{record: one, expr: vector(1), labels: {a: "\\t"}}]}]\n')
-    got = ctl(at, "tsdb", "create-blocks-from", "--max-block-duration=18h", "rules", "--url", url, "--start=1700000000", "--end=1700020000",
-              "--output-dir=long", "b.yml")
+        f.write(
+            'groups: [{name: g, interval: 1h, rules: [{record: one, expr: vector(1), labels: {a: "\\t"}}]}]\n'
+        )
+    got = ctl(
+        at,
+        "tsdb",
+        "create-blocks-from",
+        "--max-block-duration=18h",
+        "rules",
+        "--url",
+        url,
+        "--start=1700000000",
+        "--end=1700020000",
+        "--output-dir=long",
+        "b.yml",
+    )
     assert len(os.listdir(os.path.join(at, "long"))) == 1, got
-    assert ctl(at, "tsdb", "dump", "long").stdout.startswith('{__name__="one", a="\\t"} 1 1700001097436\n')  # where promtool has it
+    assert ctl(at, "tsdb", "dump", "long").stdout.startswith(
+        '{__name__="one", a="\\t"} 1 1700001097436\n'
+    )  # where promtool has it
 
-    with open(os.path.join(at, "twice.yml"), "w", encoding="utf-8") as f:  # one series, from two rules by turns
-        f.write("groups: [{name: g, rules: [{record: a, expr: vector(time()) > 1700000120}, {record: a, expr: vector(time()) <= 1700000120}]}]\n")
-    got = ctl(at, "tsdb", "create-blocks-from", "rules", "--url", url, "--start=1700000000", "--end=1700000240", "--output-dir=twice", "twice.yml")
+    with open(
+        os.path.join(at, "twice.yml"), "w", encoding="utf-8"
+    ) as f:  # one series, from two rules by turns
+        f.write(
+            "groups: [{name: g, rules: [{record: a, expr: vector(time()) > 1700000120}, {record: a, expr: vector(time()) <= 1700000120}]}]\n"
+        )
+    got = ctl(
+        at,
+        "tsdb",
+        "create-blocks-from",
+        "rules",
+        "--url",
+        url,
+        "--start=1700000000",
+        "--end=1700000240",
+        "--output-dir=twice",
+        "twice.yml",
+    )
     assert len(ctl(at, "tsdb", "dump", "twice").stdout.splitlines()) == 4, got
 
 
@@ -290,14 +445,23 @@ def test_dumps_have_promtools_forms():
     with open(os.path.join(at, "in.txt"), "w", encoding="utf-8") as f:
         f.write('a 1 1000\nb{x="y"} 2 1000.5\nb{x="y"} 3 1001\n# EOF\n')
     assert ctl(at, "tsdb", "create-blocks-from", "openmetrics", "in.txt").returncode == 0
-    assert ctl(at, "tsdb", "dump", "--format=seriesjson").stdout == '{"__name__":"a"}\n{"__name__":"b","x":"y"}\n'
-    assert ctl(at, "tsdb", "dump-openmetrics").stdout == 'a{} 1 1000.000\nb{x="y"} 2 1000.500\nb{x="y"} 3 1001.000\n# EOF\n'
+    assert (
+        ctl(at, "tsdb", "dump", "--format=seriesjson").stdout
+        == '{"__name__":"a"}\n{"__name__":"b","x":"y"}\n'
+    )
+    assert (
+        ctl(at, "tsdb", "dump-openmetrics").stdout
+        == 'a{} 1 1000.000\nb{x="y"} 2 1000.500\nb{x="y"} 3 1001.000\n# EOF\n'
+    )
 
 
 def test_matchers_of_a_query_are_changed():
     at = scratch()
     assert ctl(at, "promql", "format", 'sum by(a)(x{b="c"})').stdout == 'sum by (a) (x{b="c"})\n'
-    assert ctl(at, "promql", "label-matchers", "set", "-t=~", 'x{b="c"} + y', "b", "d.*").stdout == 'x{b=~"d.*"} + y{b=~"d.*"}\n'
+    assert (
+        ctl(at, "promql", "label-matchers", "set", "-t=~", 'x{b="c"} + y', "b", "d.*").stdout
+        == 'x{b=~"d.*"} + y{b=~"d.*"}\n'
+    )
     assert ctl(at, "promql", "label-matchers", "delete", 'x{b="c"}', "b").stdout == "x\n"
 
 

@@ -1,4 +1,5 @@
 """How a server protects itself and its machine: --memory.limit, protective mode, --sandbox, core dumps; and where it can be made to call."""
+
 import glob
 import platform
 import resource
@@ -14,7 +15,10 @@ from tsdb_lib import write_request
 pytestmark = pytest.mark.release
 
 PATIENCE = 60
-SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}  # the search for leaks traces the process
+SANDBOX = {
+    "TOCSIN_SANDBOX": "true",
+    "ASAN_OPTIONS": "detect_leaks=0",
+}  # the search for leaks traces the process
 
 
 class Both:
@@ -28,20 +32,48 @@ class Both:
 
     def configure(self, hook=None, settings=None, **more):
         new = Path(tempfile.mkdtemp(prefix="..", dir=self.map))
-        (new / "rules.yml").write_text("groups: [{name: g, rules: [{alert: Trouble, expr: trouble > 0}]}]")
-        (new / "config.yml").write_text(json.dumps({
-            "global": {"evaluation_interval": "200ms", "scrape_interval": "1s", **(settings or {})}, "rule_files": ["rules.yml"],
-            "route": {"receiver": "r", "group_wait": "0s", "group_by": ["..."]},
-            "receivers": [{"name": "r", "webhook_configs": [hook or {"url": self.sink.url}]}], **more}))
+        (new / "rules.yml").write_text(
+            "groups: [{name: g, rules: [{alert: Trouble, expr: trouble > 0}]}]"
+        )
+        (new / "config.yml").write_text(
+            json.dumps(
+                {
+                    "global": {
+                        "evaluation_interval": "200ms",
+                        "scrape_interval": "1s",
+                        **(settings or {}),
+                    },
+                    "rule_files": ["rules.yml"],
+                    "route": {"receiver": "r", "group_wait": "0s", "group_by": ["..."]},
+                    "receivers": [
+                        {"name": "r", "webhook_configs": [hook or {"url": self.sink.url}]}
+                    ],
+                    **more,
+                }
+            )
+        )
         (self.map / "..next").symlink_to(new.name)
         (self.map / "..next").rename(self.map / "..data")
 
     def start(self, **how):
         self.port = free_port()
-        self.process = Process([os.path.abspath(TOCSIN), f"--config.file={self.map}/config.yml", f"--storage.path={self.data}/alerts",
-                                f"--storage.tsdb.path={self.data}/store", f"--web.listen-address=127.0.0.1:{self.port}", "--cluster.listen-address=",
-                                "--web.enable-remote-write-receiver", "--web.enable-lifecycle", "--web.enable-admin-api",
-                                "--scrape.discovery-reload-interval=100ms", *self.flags], cwd=self.data, **how)
+        self.process = Process(
+            [
+                os.path.abspath(TOCSIN),
+                f"--config.file={self.map}/config.yml",
+                f"--storage.path={self.data}/alerts",
+                f"--storage.tsdb.path={self.data}/store",
+                f"--web.listen-address=127.0.0.1:{self.port}",
+                "--cluster.listen-address=",
+                "--web.enable-remote-write-receiver",
+                "--web.enable-lifecycle",
+                "--web.enable-admin-api",
+                "--scrape.discovery-reload-interval=100ms",
+                *self.flags,
+            ],
+            cwd=self.data,
+            **how,
+        )
         wait_for("the server", lambda: call(self.port, "GET", "/-/ready")[0] == 200, PATIENCE)
         return self
 
@@ -54,17 +86,25 @@ class Both:
         assert status == 200, body
 
     def write(self, **values):
-        body = write_request([({"__name__": name}, [(int(time.time() * 1000), v)]) for name, v in values.items()])
+        body = write_request(
+            [({"__name__": name}, [(int(time.time() * 1000), v)]) for name, v in values.items()]
+        )
         return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})[0]
 
     def query(self, text="1"):
         return call(self.port, "GET", "/api/v1/query?query=" + text)
 
     def metric(self, name):
-        return sum(v for series, v in samples(self.port).items() if series.partition("{")[0] == name)
+        return sum(
+            v for series, v in samples(self.port).items() if series.partition("{")[0] == name
+        )
 
     def pages(self, name):
-        wait_for("a page for " + name, lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()), PATIENCE)
+        wait_for(
+            "a page for " + name,
+            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
+            PATIENCE,
+        )
 
 
 class Site:
@@ -78,7 +118,11 @@ class Site:
                 asked.append((self.path, self.headers.get("Authorization")))
                 status, headers, text = page(self.path)
                 self.send_response_only(status)
-                for header in {"Content-Type": "text/plain; version=0.0.4", "Content-Length": len(text), **headers}.items():
+                for header in {
+                    "Content-Type": "text/plain; version=0.0.4",
+                    "Content-Length": len(text),
+                    **headers,
+                }.items():
                     self.send_header(*header)
                 self.end_headers()
                 self.wfile.write(text.encode())
@@ -88,7 +132,11 @@ class Site:
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
     def job(self, name):
-        return {"job_name": name, "metrics_path": "/" + name, "static_configs": [{"targets": [self.address]}]}
+        return {
+            "job_name": name,
+            "metrics_path": "/" + name,
+            "static_configs": [{"targets": [self.address]}],
+        }
 
 
 class Reading:
@@ -111,13 +159,17 @@ class Reading:
 
 # ---- memory ----
 
+
 def test_queries_are_shed_then_new_series_and_alerts_never():
     memory, site = Reading("/proc/self/statm", "0 0 0"), Site(lambda _: (200, {}, "scraped 1\n"))
     s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
 
     def use(percent, level):
         memory.say(f"0 {500 + percent}000 500000")  # mapped files do not count
-        wait_for(f"level {level}", lambda: s.metric("tocsin_memory_shedding") == level, PATIENCE, 0.1)
+        wait_for(
+            f"level {level}", lambda: s.metric("tocsin_memory_shedding") == level, PATIENCE, 0.1
+        )
+
     use(85, 1)
     assert s.query()[0] == 503 and b"--memory.limit" in s.query()[2]
     assert s.write(trouble=0) == 204 and get_json(s.port, "/api/v1/status/tsdb")
@@ -129,7 +181,13 @@ def test_queries_are_shed_then_new_series_and_alerts_never():
     wait_for("a scrape", lambda: s.metric("tocsin_tsdb_refused_samples_total") > 1, PATIENCE)
 
     def names():
-        return {m["name"] for m in get_json(s.port, "/api/v1/status/tsdb?limit=99")["data"]["seriesCountByMetricName"]}
+        return {
+            m["name"]
+            for m in get_json(s.port, "/api/v1/status/tsdb?limit=99")["data"][
+                "seriesCountByMetricName"
+            ]
+        }
+
     wait_for("the series of alerting", lambda: {"up", "ALERTS"} <= names(), PATIENCE)
     assert not {"new", "scraped"} & names()
     use(10, 0)
@@ -145,11 +203,16 @@ def test_the_memory_is_the_process_s_own():
 
 def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
     s = Both("--memory.limit=100KB").start()
-    post_alerts(s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600))
+    post_alerts(
+        s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600)
+    )
 
     def kept():
-        call(s.port, "POST", "/api/v2/silences", silence({"a": "b"}))  # brings the next round forward
+        call(
+            s.port, "POST", "/api/v2/silences", silence({"a": "b"})
+        )  # brings the next round forward
         return get_json(s.port, "/api/v2/tocsin/cluster")["replicas"][0]["alerts"]
+
     wait_for("one alert less", lambda: kept() == 1, 20, 0.2)
     s.pages("Firing")
     assert s.process.stop() == 0
@@ -158,16 +221,28 @@ def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
 @pytest.mark.long  # It waits for the periodic maintenance of the TSDB.
 def test_a_flood_of_series_is_stopped_and_got_over():
     s = Both("--memory.limit=100MB", "--storage.tsdb.min-block-duration=10s").start()
-    assert any(s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)}) == 400 for batch in range(200))
+    assert any(
+        s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)})
+        == 400
+        for batch in range(200)
+    )
     assert s.query()[0] == 503 and s.write(trouble=1) == 204
     print(f"     {s.metric('prometheus_tsdb_head_series'):.0f} series taken")
     s.pages("Trouble")
     wait_for("queries", lambda: s.write(trouble=1) and s.query()[0] == 200, 300, 1)
     assert s.write(new=1) == 204
-    print("    ", *[line for line in Path(f"/proc/{s.process.pid}/status").read_text().splitlines() if line.startswith(("VmHWM", "RssAnon"))])
+    print(
+        "    ",
+        *[
+            line
+            for line in Path(f"/proc/{s.process.pid}/status").read_text().splitlines()
+            if line.startswith(("VmHWM", "RssAnon"))
+        ],
+    )
 
 
 # ---- deaths ----
+
 
 def test_three_crashes_start_protective_mode_and_a_reload_ends_it():
     s = Both().start()
@@ -175,14 +250,22 @@ def test_three_crashes_start_protective_mode_and_a_reload_ends_it():
         assert s.query()[0] == 200 and "protective" not in s.process.output()
         s.die(of)
         s.start()
-    assert "Starting in protective mode" in s.process.output() and s.metric("tocsin_protective_mode") == 1
+    assert (
+        "Starting in protective mode" in s.process.output()
+        and s.metric("tocsin_protective_mode") == 1
+    )
     assert s.query()[0] == 503 and s.write(trouble=1) == 204
     post_alerts(s.port, alert("Sent"))
     s.pages("Sent")
     time.sleep(0.5)  # two turns of the rule
     assert s.metric("prometheus_rule_evaluations_total") == 0
     if LONG_RUN:
-        wait_for("rules, by themselves", lambda: s.metric("prometheus_rule_evaluations_total"), 60 + PATIENCE, 1)
+        wait_for(
+            "rules, by themselves",
+            lambda: s.metric("prometheus_rule_evaluations_total"),
+            60 + PATIENCE,
+            1,
+        )
         wait_for("queries, by themselves", lambda: s.query()[0] == 200, 300, 1)
     s.reload()
     s.pages("Trouble")
@@ -197,22 +280,32 @@ def test_kills_for_memory_count_and_rules_run_at_every_other_start():
         s.die(signal.SIGKILL)
         kills.say(f"oom_kill {n + 1}")
     s.start(preexec=kills.mount)
-    assert 'last="out of memory"' in s.process.output() and s.query()[0] == 503 and s.write(trouble=1) == 204
+    assert (
+        'last="out of memory"' in s.process.output()
+        and s.query()[0] == 503
+        and s.write(trouble=1) == 204
+    )
     s.pages("Trouble")
 
 
 def test_a_crash_dumps_no_core():
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
+
     s = Both()
     for wanted in (True, False):
-        pid = s.start(preexec=allow_cores, env={"TOCSIN_CORE_DUMPS": str(wanted).lower()}).process.pid
-        assert int(Path(f"/proc/{pid}/coredump_filter").read_text(), 16) == wanted * int(Path("/proc/self/coredump_filter").read_text(), 16)
+        pid = s.start(
+            preexec=allow_cores, env={"TOCSIN_CORE_DUMPS": str(wanted).lower()}
+        ).process.pid
+        assert int(Path(f"/proc/{pid}/coredump_filter").read_text(), 16) == wanted * int(
+            Path("/proc/self/coredump_filter").read_text(), 16
+        )
         s.die(signal.SIGKILL if wanted else signal.SIGABRT)
     assert s.process.p.returncode == -signal.SIGABRT and not glob.glob(s.data + "/core*")
 
 
 # ---- the sandbox ----
+
 
 def test_in_the_sandbox_a_reload_may_name_new_files():
     s, far = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
@@ -220,12 +313,17 @@ def test_in_the_sandbox_a_reload_may_name_new_files():
         assert "The sandbox does without" in s.process.output()
         pytest.skip("the kernel has no Landlock or no seccomp")
     (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
-    s.configure(None, {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
-                scrape_configs=[Site(lambda _: (500, {}, "")).job("j")])
+    s.configure(
+        None,
+        {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
+        scrape_configs=[Site(lambda _: (500, {}, "")).job("j")],
+    )
     s.reload()
     for name in ("queries", "scrapes"):
         wait_for("the log of " + name, (far / name).read_text, PATIENCE)
-    s.configure({"url_file": f"{far}/url"}, event_recorder={"file_outputs": [{"path": f"{far}/events"}]})
+    s.configure(
+        {"url_file": f"{far}/url"}, event_recorder={"file_outputs": [{"path": f"{far}/events"}]}
+    )
     s.reload()
     s.configure(not_a_section=1)  # what is in force counts, not what is on the disk now
     assert s.write(trouble=1) == 204
@@ -244,11 +342,15 @@ def test_in_the_sandbox_a_reload_may_name_new_files():
 def test_a_kernel_without_landlock_is_said_and_served():
     def old_kernel():
         """Call 444, landlock_create_ruleset, fails with ENOSYS."""
-        steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7fff0000)]
-        code, prctl = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps)), ctypes.CDLL(None).prctl
+        steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7FFF0000)]
+        code, prctl = (
+            ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps)),
+            ctypes.CDLL(None).prctl,
+        )
         no_new_privileges, set_seccomp = 38, 22
         prctl(no_new_privileges, *map(ctypes.c_long, (1, 0, 0, 0)))
         prctl(set_seccomp, ctypes.c_long(2), struct.pack("HP", len(steps), ctypes.addressof(code)))
+
     if platform.machine() not in ("x86_64", "aarch64"):
         pytest.skip("no filter for this processor")
     s = Both().start(env=SANDBOX, preexec=old_kernel)
@@ -259,23 +361,47 @@ def test_a_kernel_without_landlock_is_said_and_served():
 
 # ---- whom it calls ----
 
+
 def test_an_alert_chooses_the_address_only_where_the_url_is_a_template():
     s, inner = Both().start(), Sink()
-    post_alerts(s.port, {**alert("Plain", {"url": inner.url}, {"runbook_url": inner.url}), "generatorURL": inner.url})
+    post_alerts(
+        s.port,
+        {
+            **alert("Plain", {"url": inner.url}, {"runbook_url": inner.url}),
+            "generatorURL": inner.url,
+        },
+    )
     s.pages("Plain")
     assert not inner.calls
-    s.configure({"url": "{{ .CommonLabels.to }}", "http_config": {"authorization": {"credentials": "hush"}}})
+    s.configure(
+        {"url": "{{ .CommonLabels.to }}", "http_config": {"authorization": {"credentials": "hush"}}}
+    )
     s.reload()
     post_alerts(s.port, alert("Steered", {"to": inner.url}))
-    assert wait_for("the call", lambda: inner.calls, PATIENCE)[0][2]["Authorization"] == "Bearer hush"
+    assert (
+        wait_for("the call", lambda: inner.calls, PATIENCE)[0][2]["Authorization"] == "Bearer hush"
+    )
 
 
 def test_who_answers_discovery_chooses_the_targets():
     s, inner = Both(), Site(lambda _: (200, {}, ""))
-    groups = [{"targets": [inner.address], "labels": {"__metrics_path__": path}} for path in ("/admin", "/forbidden")]
+    groups = [
+        {"targets": [inner.address], "labels": {"__metrics_path__": path}}
+        for path in ("/admin", "/forbidden")
+    ]
     registry = Site(lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups)))
-    s.configure(scrape_configs=[{"job_name": "j", "http_sd_configs": [{"url": "http://" + registry.address}], "authorization": {"credentials": "hush"},
-                                 "relabel_configs": [{"action": "keep", "source_labels": ["__metrics_path__"], "regex": "/admin"}]}])
+    s.configure(
+        scrape_configs=[
+            {
+                "job_name": "j",
+                "http_sd_configs": [{"url": "http://" + registry.address}],
+                "authorization": {"credentials": "hush"},
+                "relabel_configs": [
+                    {"action": "keep", "source_labels": ["__metrics_path__"], "regex": "/admin"}
+                ],
+            }
+        ]
+    )
     s.start()
     wait_for("two scrapes", lambda: len(inner.asked) > 1, PATIENCE)
     assert set(inner.asked) == {("/admin", "Bearer hush")}
@@ -283,12 +409,24 @@ def test_who_answers_discovery_chooses_the_targets():
 
 def test_a_redirect_leads_to_any_address_but_only_by_http():
     s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
-    places = {"http": f"http://{inner.address}/", "file": "file:///etc/passwd", "gopher": f"gopher://{inner.address}/"}
+    places = {
+        "http": f"http://{inner.address}/",
+        "file": "file:///etc/passwd",
+        "gopher": f"gopher://{inner.address}/",
+    }
     target = Site(lambda path: (302, {"Location": places[path[1:]]}, ""))
     s.configure(scrape_configs=[target.job(name) for name in places])
     s.start()
 
     def errors():
-        return {t["scrapePool"]: t["lastError"] for t in get_json(s.port, "/api/v1/targets")["data"]["activeTargets"]}
-    for job, text in (("http", "private"), ("file", "unsupported protocol scheme"), ("gopher", "unsupported protocol scheme")):
+        return {
+            t["scrapePool"]: t["lastError"]
+            for t in get_json(s.port, "/api/v1/targets")["data"]["activeTargets"]
+        }
+
+    for job, text in (
+        ("http", "private"),
+        ("file", "unsupported protocol scheme"),
+        ("gopher", "unsupported protocol scheme"),
+    ):
         wait_for(f"{job}: {text}", lambda: text in errors()[job], PATIENCE, 0.1)

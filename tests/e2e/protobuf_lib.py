@@ -22,10 +22,10 @@ def unsnappy(packed):
     while at < len(packed):
         kind, n = packed[at] & 3, packed[at] >> 2
         width = (max(n - 59, 0), 1, 2, 4)[kind]
-        number, at = int.from_bytes(packed[at + 1:at + 1 + width], "little"), at + 1 + width
+        number, at = int.from_bytes(packed[at + 1 : at + 1 + width], "little"), at + 1 + width
         if kind == 0:
             n = (number if width else n) + 1
-            out, at = out + packed[at:at + n], at + n
+            out, at = out + packed[at : at + n], at + n
             continue
         back, n = (n >> 3 << 8 | number, (n & 7) + 4) if kind == 1 else (number, n + 1)
         for _ in range(n):

@@ -1,5 +1,6 @@
 """A release is whole, and each of its archives works wherever it is unpacked. `./dev release` ends with this and TOCSIN_DIST set, where an
 archive for another processor runs under qemu; without it, a release is made of the build at hand."""
+
 import functools
 import glob
 import platform
@@ -56,7 +57,19 @@ def unpacked():
     found = {}
     for name, architecture in re.findall(r"(\S+-(\w+)\.tar\.gz)", sums(release())):
         found[architecture] = scratch()
-        assert run(["tar", "-C", found[architecture], "--strip-components=1", "-xzf", os.path.join(release(), name)])[0] == 0
+        assert (
+            run(
+                [
+                    "tar",
+                    "-C",
+                    found[architecture],
+                    "--strip-components=1",
+                    "-xzf",
+                    os.path.join(release(), name),
+                ]
+            )[0]
+            == 0
+        )
     assert found
     return found
 
@@ -69,16 +82,27 @@ def test_packing_twice_gives_the_same_bytes():
 def test_there_is_a_package_for_each_archive_and_the_sums_hold():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
     for architecture in unpacked():
-        fields = run(["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]], cwd=release())[1]
+        fields = run(
+            ["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]],
+            cwd=release(),
+        )[1]
         assert f"Architecture: {architecture}\n" in fields, fields
-        assert "libre2" not in fields and "libunistring" not in fields, "it installs on one distribution only"
+        assert "libre2" not in fields and "libunistring" not in fields, (
+            "it installs on one distribution only"
+        )
 
 
 def test_an_archive_needs_only_glibc_and_says_what_it_holds():
     for architecture, root in unpacked().items():
-        headers = run(["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")])[1]
-        outside = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers)) - set(os.listdir(root + "/lib/tocsin"))
-        assert outside and all(re.match(r"ld-linux|lib(c|m|dl|pthread|resolv)\.so", name) for name in outside), outside
+        headers = run(
+            ["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")]
+        )[1]
+        outside = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers)) - set(
+            os.listdir(root + "/lib/tocsin")
+        )
+        assert outside and all(
+            re.match(r"ld-linux|lib(c|m|dl|pthread|resolv)\.so", name) for name in outside
+        ), outside
         assert len(re.findall(r"\(RPATH\).*\[\$ORIGIN/\.\./lib/tocsin\]", headers)) == 2
         if architecture == "arm64":  # some of its kernels have pages of 64 KiB
             assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
@@ -90,17 +114,32 @@ def test_an_archive_needs_only_glibc_and_says_what_it_holds():
 def test_a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
     for architecture, root in unpacked().items():
         processor = PROCESSORS[architecture]
-        through = [] if processor == platform.machine() else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
+        through = (
+            []
+            if processor == platform.machine()
+            else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
+        )
         sink, port, folder = Sink(), free_port(), scratch()
-        for name, text in (("c.yml", CONFIG.format(url=sink.url, port=port, rules="r.yml")), ("r.yml", RULES)):
+        for name, text in (
+            ("c.yml", CONFIG.format(url=sink.url, port=port, rules="r.yml")),
+            ("r.yml", RULES),
+        ):
             with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
                 f.write(text)
         ctl = [*through, root + "/bin/tocsinctl", f"--alertmanager.url=http://127.0.0.1:{port}"]
         os.symlink(root + "/bin/tocsin", folder + "/alertmanager")
-        argv = [*through, "./alertmanager", "--config.file=c.yml", f"--web.listen-address=127.0.0.1:{port}", "--cluster.listen-address="]
+        argv = [
+            *through,
+            "./alertmanager",
+            "--config.file=c.yml",
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+        ]
         assert f"linux/{architecture}" in run([*ctl, "--version"])[1]
         server = Process(argv, cwd=folder)
-        assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {"a": "GRÖßE"}
+        assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {
+            "a": "GRÖßE"
+        }
         code, made, err = run([*ctl, "silence", "add", "Seen", "-a", "ann", "-c", "x"])
         assert code == 0, err
         server.kill()

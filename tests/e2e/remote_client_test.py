@@ -1,4 +1,5 @@
 """tocsin as the client of far ends that are played here: how it signs in, which version it speaks, its metadata, and remote read."""
+
 import hashlib
 import hmac
 import queue
@@ -12,8 +13,17 @@ NOW = int(time.time() * 1000)
 UUID = "00000000-0000-0000-0000-000000000000"
 TAKEN = 204, {}, b""
 TOKEN = 200, {"Content-Type": "application/json"}, b'{"access_token": "t", "expires_in": 3600}'
-KEYS = 200, {}, b"<AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
-ROLE = {"region": "r", "access_key": "OWN", "secret_key": "sesame", "role_arn": "arn:aws:iam::1:role/r"}
+KEYS = (
+    200,
+    {},
+    b"<AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>",
+)
+ROLE = {
+    "region": "r",
+    "access_key": "OWN",
+    "secret_key": "sesame",
+    "role_arn": "arn:aws:iam::1:role/r",
+}
 
 
 class Played(Gate):
@@ -37,12 +47,25 @@ class Played(Gate):
 
 
 def start(config, *flags, **env):
-    return Store(TOCSIN, scratch(), json.dumps(config), extra=["--web.enable-lifecycle", "--storage.remote.flush-deadline=10ms", *flags],
-                 prefix=["env", *(f"{name}={value}" for name, value in env.items())])
+    return Store(
+        TOCSIN,
+        scratch(),
+        json.dumps(config),
+        extra=["--web.enable-lifecycle", "--storage.remote.flush-deadline=10ms", *flags],
+        prefix=["env", *(f"{name}={value}" for name, value in env.items())],
+    )
 
 
 def writing(far, **more):
-    return {"remote_write": [{"url": far.url(path="/push?a=b"), "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"}, **more}]}
+    return {
+        "remote_write": [
+            {
+                "url": far.url(path="/push?a=b"),
+                "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"},
+                **more,
+            }
+        ]
+    }
 
 
 def put(store, name, t=NOW):
@@ -64,13 +87,31 @@ def form(request):
 
 # ---- signing in ----
 
+
 def signer(request):
     """(key, region, service) of a request whose signature is right."""
-    key, scope, names, signature = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)",
-                                                request.headers["authorization"]).groups()
+    key, scope, names, signature = re.fullmatch(
+        r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)",
+        request.headers["authorization"],
+    ).groups()
     url, secret = urllib.parse.urlsplit(request.path), b"AWS4sesame"
-    lines = ["POST", url.path, url.query, *(f"{n}:{request.headers[n]}" for n in names.split(";")), "", names, hashlib.sha256(request.body).hexdigest()]
-    text = "\n".join(["AWS4-HMAC-SHA256", request.headers["x-amz-date"], scope, hashlib.sha256("\n".join(lines).encode()).hexdigest()])
+    lines = [
+        "POST",
+        url.path,
+        url.query,
+        *(f"{n}:{request.headers[n]}" for n in names.split(";")),
+        "",
+        names,
+        hashlib.sha256(request.body).hexdigest(),
+    ]
+    text = "\n".join(
+        [
+            "AWS4-HMAC-SHA256",
+            request.headers["x-amz-date"],
+            scope,
+            hashlib.sha256("\n".join(lines).encode()).hexdigest(),
+        ]
+    )
     for part in [*scope.split("/"), text]:
         secret = hmac.digest(secret, part.encode(), "sha256")
     assert secret.hex() == signature, request.headers
@@ -79,14 +120,19 @@ def signer(request):
 
 def test_a_role_is_assumed_once_and_signs_every_request():
     far, sts = Played(), Played()
-    sender = start(writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url())
+    sender = start(
+        writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url()
+    )
     put(sender, "m")
     sts.next((403, {}, b"<Message>Not you.</Message>"))
     asked = sts.next(KEYS)
     assert signer(asked) == ("OWN", "r", "sts") and form(asked)["RoleArn"] == ROLE["role_arn"]
     for answer in (503, {}, b""), (503, {}, b""), TAKEN:  # by the client, and on a line
         request = far.next(answer)
-        assert signer(request) == ("ROLE", "r", "aps") and request.headers["x-amz-security-token"] == "session"
+        assert (
+            signer(request) == ("ROLE", "r", "aps")
+            and request.headers["x-amz-security-token"] == "session"
+        )
     ends_well(sender)
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
@@ -94,7 +140,9 @@ def test_a_role_is_assumed_once_and_signs_every_request():
 def test_a_signed_request_outlives_a_reload():
     far = Played()
     config = writing(far, sigv4={"region": "r"})
-    sender = start(config, AWS_ACCESS_KEY_ID="", HOME=scratch(), AWS_CONTAINER_CREDENTIALS_FULL_URI=far.url())
+    sender = start(
+        config, AWS_ACCESS_KEY_ID="", HOME=scratch(), AWS_CONTAINER_CREDENTIALS_FULL_URI=far.url()
+    )
     put(sender, "m")
     far.next((200, {}, b'{"AccessKeyId": "BOX", "SecretAccessKey": "sesame", "Token": "session"}'))
     held = far.next()
@@ -106,9 +154,17 @@ def test_a_signed_request_outlives_a_reload():
 
 def test_what_keeps_from_signing_in_is_said():
     far, lost = Played(), scratch() + "/lost"
-    ways = {"region not configured": {"sigv4": {}}, "connection refused": {"sigv4": ROLE}, lost: {"google_iam": {"credentials_file": lost}}}
-    sender = start({"remote_write": [writing(far, **way)["remote_write"][0] for way in ways.values()]},
-                   AWS_REGION="", AWS_DEFAULT_REGION="", AWS_ENDPOINT_URL_STS="http://127.0.0.1:1")
+    ways = {
+        "region not configured": {"sigv4": {}},
+        "connection refused": {"sigv4": ROLE},
+        lost: {"google_iam": {"credentials_file": lost}},
+    }
+    sender = start(
+        {"remote_write": [writing(far, **way)["remote_write"][0] for way in ways.values()]},
+        AWS_REGION="",
+        AWS_DEFAULT_REGION="",
+        AWS_ENDPOINT_URL_STS="http://127.0.0.1:1",
+    )
     put(sender, "m")
     wait_for("three complaints", lambda: sender.output().count("Failed to send batch") == 3)
     ends_well(sender)
@@ -116,7 +172,11 @@ def test_what_keeps_from_signing_in_is_said():
 
 
 def entra(far, secret="sesame", **more):
-    return writing(far, azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}}, **more)
+    return writing(
+        far,
+        azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}},
+        **more,
+    )
 
 
 def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
@@ -126,8 +186,12 @@ def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
     write(sender.port, [({"__name__": f"m{i}"}, [(NOW, 1)]) for i in range(20)])
     assert login.next().path == "/tenant/oauth2/v2.0/token"
     reload(sender, entra(far, queue_config=shards))
-    assert form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"  # too short to be kept
-    assert [far.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2 and len(login.passed) == 2
+    assert (
+        form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"
+    )  # too short to be kept
+    assert [far.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2 and len(
+        login.passed
+    ) == 2
     put(sender, "late")
     login.next()
     ends_well(sender)
@@ -135,13 +199,31 @@ def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
 
 def test_a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
     far, login = Played(), Played()
-    account = {"type": "authorized_user", "client_id": "c", "client_secret": "sesame", "refresh_token": "r", "token_uri": login.url()}
-    sender = start(writing(far, google_iam={"credentials_file": write_file(scratch() + "/account", json.dumps(account))}))
+    account = {
+        "type": "authorized_user",
+        "client_id": "c",
+        "client_secret": "sesame",
+        "refresh_token": "r",
+        "token_uri": login.url(),
+    }
+    sender = start(
+        writing(
+            far,
+            google_iam={
+                "credentials_file": write_file(scratch() + "/account", json.dumps(account))
+            },
+        )
+    )
     put(sender, "m")
     login.next((400, TOKEN[1], b'{"error": "invalid_grant"}'))
     asked = login.next(TOKEN)
-    assert form(asked)["refresh_token"] == "r" and asked.headers["content-type"] == "application/x-www-form-urlencoded"
-    assert [far.next(answer).headers["authorization"] for answer in ((503, {}, b""), TAKEN)] == ["Bearer t"] * 2
+    assert (
+        form(asked)["refresh_token"] == "r"
+        and asked.headers["content-type"] == "application/x-www-form-urlencoded"
+    )
+    assert [far.next(answer).headers["authorization"] for answer in ((503, {}, b""), TAKEN)] == [
+        "Bearer t"
+    ] * 2
     ends_well(sender)
     assert "invalid_grant" in sender.output()
 
@@ -151,18 +233,42 @@ def test_a_login_service_gets_nothing_that_is_meant_for_the_far_end():
     far, login = Played(), Played()
     own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
     for config, answer in (entra(far, **own), TOKEN), (writing(far, sigv4=ROLE, **own), KEYS):
-        sender = start(config, AZURE_AUTHORITY_HOST="http://login.test", AWS_ENDPOINT_URL_STS="http://login.test", HTTP_PROXY=login.url(), NO_PROXY="")
+        sender = start(
+            config,
+            AZURE_AUTHORITY_HOST="http://login.test",
+            AWS_ENDPOINT_URL_STS="http://login.test",
+            HTTP_PROXY=login.url(),
+            NO_PROXY="",
+        )
         put(sender, "m")
-        assert "x-key" not in login.next(answer).headers and far.next(TAKEN).headers["x-key"] == "sesame"
+        assert (
+            "x-key" not in login.next(answer).headers
+            and far.next(TAKEN).headers["x-key"] == "sesame"
+        )
 
 
 def test_a_password_is_not_in_the_complaint_about_equal_entries():
-    path = write_file(scratch() + "/config.yml", json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}))
-    code, out, err = run([TOCSIN, f"--config.file={path}", f"--storage.tsdb.path={scratch()}", "--web.listen-address=127.0.0.1:0"])
-    assert code != 0 and "found duplicate for URL: http://me:xxxxx@h/" in err and "sesame" not in out + err, err
+    path = write_file(
+        scratch() + "/config.yml",
+        json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}),
+    )
+    code, out, err = run(
+        [
+            TOCSIN,
+            f"--config.file={path}",
+            f"--storage.tsdb.path={scratch()}",
+            "--web.listen-address=127.0.0.1:0",
+        ]
+    )
+    assert (
+        code != 0
+        and "found duplicate for URL: http://me:xxxxx@h/" in err
+        and "sesame" not in out + err
+    ), err
 
 
 # ---- versions and metadata ----
+
 
 def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
     def version(request):
@@ -171,12 +277,19 @@ def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
     for ignorant in (415, {}, b""), TAKEN:
         far = Played()
         sender = start(writing(far, protobuf_message="io.prometheus.write.v2.Request"))
-        for name, answer in [(f"m{n}", (204, {"X-Prometheus-Remote-Write-Samples-Written": n}, b"")) for n in (1, 0)] + [("same", ignorant)]:
+        for name, answer in [
+            (f"m{n}", (204, {"X-Prometheus-Remote-Write-Samples-Written": n}, b"")) for n in (1, 0)
+        ] + [("same", ignorant)]:
             put(sender, name)
-            assert version(far.next(answer)) == ("2.0.0", "application/x-protobuf;proto=io.prometheus.write.v2.Request")
+            assert version(far.next(answer)) == (
+                "2.0.0",
+                "application/x-protobuf;proto=io.prometheus.write.v2.Request",
+            )
         for name in "same", "next":
             request = far.next(TAKEN)
-            assert version(request) == ("0.1.0", "application/x-protobuf") and field(1, "__name__") + field(2, name) in unsnappy(request.body)
+            assert version(request) == ("0.1.0", "application/x-protobuf") and field(
+                1, "__name__"
+            ) + field(2, name) in unsnappy(request.body)
             put(sender, "next")
         assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1  # m0
         ends_well(sender)
@@ -185,9 +298,24 @@ def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
 
 def test_metadata_go_in_parts_and_are_repeated_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
-    far, target = Played(), Gate(answer=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page))
-    config = {"scrape_configs": [{"job_name": "j", "scrape_interval": "100ms", "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}]}],
-              **writing(far, write_relabel_configs=[{"action": "drop"}], metadata_config={"send_interval": "50ms", "max_samples_per_send": 1})}
+    far, target = (
+        Played(),
+        Gate(answer=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page)),
+    )
+    config = {
+        "scrape_configs": [
+            {
+                "job_name": "j",
+                "scrape_interval": "100ms",
+                "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}],
+            }
+        ],
+        **writing(
+            far,
+            write_relabel_configs=[{"action": "drop"}],
+            metadata_config={"send_interval": "50ms", "max_samples_per_send": 1},
+        ),
+    }
     sender = start(config)
     held = far.next()
     reload(sender, config)
@@ -195,9 +323,15 @@ def test_metadata_go_in_parts_and_are_repeated_like_samples():
     again, other = far.next((400, {}, b"Never.")), far.next(TAKEN)
     assert again.body == held.body and again.headers["retry-attempt"] == "1"
     told = {unsnappy(r.body) for r in (again, other)}
-    assert told == {field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, "")) for kind, n in ((1, "a"), (2, "b"))}, told
+    assert told == {
+        field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, ""))
+        for kind, n in ((1, "a"), (2, "b"))
+    }, told
     far.next()  # the next round, which the end cuts short
-    counted = [metric(sender.port, f"prometheus_remote_storage_metadata_{name}total") for name in ("", "retried_", "failed_", "bytes_")]
+    counted = [
+        metric(sender.port, f"prometheus_remote_storage_metadata_{name}total")
+        for name in ("", "retried_", "failed_", "bytes_")
+    ]
     assert counted == [3, 1, 1, len(other.body)], counted
     ends_well(sender)
     assert "Never." in sender.output()
@@ -205,10 +339,15 @@ def test_metadata_go_in_parts_and_are_repeated_like_samples():
 
 # ---- remote read ----
 
+
 def query(store, text, t=NOW):
     """({name: value}, warnings)"""
-    answer = get_json(store.port, "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": t / 1000}))
-    return {s["metric"]["__name__"]: s["value"][1] for s in answer["data"]["result"]}, answer.get("warnings", [])
+    answer = get_json(
+        store.port, "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": t / 1000})
+    )
+    return {s["metric"]["__name__"]: s["value"][1] for s in answer["data"]["result"]}, answer.get(
+        "warnings", []
+    )
 
 
 def test_a_remote_is_asked_for_what_is_older_than_the_store():
@@ -223,7 +362,9 @@ def test_a_remote_is_asked_for_what_is_older_than_the_store():
     assert query(reader, both) == ({}, [])
     reload(reader, {"remote_read": [{**entry, "read_recent": True}]})
     assert query(reader, both) == ({"theirs": "1"}, [])
-    assert reader.get("/api/v1/label/__name__/values") == ["ours"] and reader.get("/api/v1/labels") == ["__name__"]
+    assert reader.get("/api/v1/label/__name__/values") == ["ours"] and reader.get(
+        "/api/v1/labels"
+    ) == ["__name__"]
     ends_well(reader)
 
 
@@ -231,27 +372,42 @@ def test_a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
     far, got = Played(), queue.Queue()
     config = {"remote_read": [{"url": far.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
-    samples = field(1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])])))  # a QueryResult is written as a WriteRequest is
+    samples = field(
+        1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])]))
+    )  # a QueryResult is written as a WriteRequest is
     packed = bytes([len(samples), len(samples) - 1 << 2]) + samples
     proto = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
-    for answer, found, warning in (((200, proto, packed), {"m": "7"}, ""), ((200, proto, packed[:-1]), {}, "remote_read: snappy"),
-                                   ((200, {"Content-Type": "text/html"}, b""), {}, "unsupported content type: text/html"),
-                                   ((500, {}, b"Away.\n"), {}, "500 Internal Server Error: Away.")):
+    for answer, found, warning in (
+        ((200, proto, packed), {"m": "7"}, ""),
+        ((200, proto, packed[:-1]), {}, "remote_read: snappy"),
+        ((200, {"Content-Type": "text/html"}, b""), {}, "unsupported content type: text/html"),
+        ((500, {}, b"Away.\n"), {}, "500 Internal Server Error: Away."),
+    ):
         reload(reader, config)
         threading.Thread(target=lambda: got.put(query(reader, "m")), daemon=True).start()
         held = far.next()
-        assert [held.headers[h] for h in ("x-scope-orgid", "content-encoding", "x-prometheus-remote-read-version")] == ["t", "snappy", "0.1.0"]
+        assert [
+            held.headers[h]
+            for h in ("x-scope-orgid", "content-encoding", "x-prometheus-remote-read-version")
+        ] == ["t", "snappy", "0.1.0"]
         reload(reader, {})
         held.answer.put(answer)
         series, warnings = got.get(timeout=20)
-        assert series == found and len(warnings) == bool(warning) and warning in "".join(warnings), (series, warnings)
+        assert (
+            series == found and len(warnings) == bool(warning) and warning in "".join(warnings)
+        ), (series, warnings)
     ends_well(reader)
 
 
 def test_a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it():
     far, rule = Played(), {"record": "missed", "expr": "absent(m)"}
-    rules = write_file(scratch() + "/rules.yml", json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}))
-    reader = start({"rule_files": [rules], "remote_read": [{"url": far.url(), "remote_timeout": "1h"}]})
+    rules = write_file(
+        scratch() + "/rules.yml",
+        json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}),
+    )
+    reader = start(
+        {"rule_files": [rules], "remote_read": [{"url": far.url(), "remote_timeout": "1h"}]}
+    )
     far.next()
     ends_well(reader)
     assert Store(TOCSIN, reader.data).everything("missed") == {}

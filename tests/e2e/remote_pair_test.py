@@ -1,5 +1,6 @@
 """A pair of Debian's Prometheus servers scrapes the same exporter and pushes to tocsin with the labels of the HA guide. One is killed and
 returns, the other one is frozen: the series have neither a gap nor doubles."""
+
 import signal
 import time
 
@@ -15,19 +16,33 @@ remote_write:
 - url: "http://127.0.0.1:%(far)d/api/v1/push"
   queue_config: {batch_send_deadline: 200ms, min_backoff: 50ms, max_backoff: 500ms}
 """
-FLAGS_OF_THE_TRACKER = ["--distributor.ha-tracker.enable", "--distributor.ha-tracker.fill-gap", "--distributor.ha-tracker.update-timeout=1s",
-                        "--distributor.ha-tracker.update-timeout-jitter-max=0s", "--distributor.ha-tracker.failover-timeout=3s"]
+FLAGS_OF_THE_TRACKER = [
+    "--distributor.ha-tracker.enable",
+    "--distributor.ha-tracker.fill-gap",
+    "--distributor.ha-tracker.update-timeout=1s",
+    "--distributor.ha-tracker.update-timeout-jitter-max=0s",
+    "--distributor.ha-tracker.failover-timeout=3s",
+]
 
 
 def test_a_failover_leaves_neither_a_gap_nor_doubles():
     exporter, far = free_port(), free_port()
-    Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
-             "--collector.loadavg"], name="exporter")
+    Process(
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{exporter}",
+            "--collector.disable-defaults",
+            "--collector.loadavg",
+        ],
+        name="exporter",
+    )
     tocsin = Store(TOCSIN, scratch() + "/data", port=far, extra=FLAGS_OF_THE_TRACKER)
     data = {name: scratch() + "/data" for name in "ab"}
 
     def replica(name):
-        return Store("prometheus", data[name], CONFIG % {"name": name, "exporter": exporter, "far": far})
+        return Store(
+            "prometheus", data[name], CONFIG % {"name": name, "exporter": exporter, "far": far}
+        )
 
     def times():
         found = tocsin.samples('up{cluster="c1"}', time.time() + 1, 120)
@@ -36,11 +51,19 @@ def test_a_failover_leaves_neither_a_gap_nor_doubles():
 
     def goes_on(seconds):
         since = time.time()
-        wait_for("samples to go on", lambda: [t for t in times() if t > since + seconds], 40, every=0.2)
+        wait_for(
+            "samples to go on", lambda: [t for t in times() if t > since + seconds], 40, every=0.2
+        )
 
     def pushes_and_is_refused():
         before = metric(far, "tocsin_ha_tracker_refused_requests_total")
-        wait_for("the other one to push", lambda: metric(far, "tocsin_ha_tracker_refused_requests_total") > before + 3, 30, every=0.2)
+        wait_for(
+            "the other one to push",
+            lambda: metric(far, "tocsin_ha_tracker_refused_requests_total") > before + 3,
+            30,
+            every=0.2,
+        )
+
     a = replica("a")
     wait_for("the first one to be taken", times, 30)
     b = replica("b")

@@ -1,4 +1,5 @@
 """What one sender gets wrong, or does to an extreme, is answered clearly and does not cost the others their samples."""
+
 import time
 
 from tsdb_lib import *
@@ -9,7 +10,14 @@ TRACKER = ["--distributor.ha-tracker.enable", "--cluster.listen-address="]
 
 
 def push(store, series, **how):
-    status, _, body = call(store.port, "POST", "/api/v1/write", write_request(series, **how), {"Content-Encoding": "snappy"}, timeout=60)
+    status, _, body = call(
+        store.port,
+        "POST",
+        "/api/v1/write",
+        write_request(series, **how),
+        {"Content-Encoding": "snappy"},
+        timeout=60,
+    )
     return status, body.decode()
 
 
@@ -19,31 +27,51 @@ def stored(store):
 
 def test_a_histogram_may_lose_all_its_buckets():
     store = Store(TOCSIN, scratch())
-    assert write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])]) == 204
+    assert (
+        write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])])
+        == 204
+    )
     assert [len(histograms) for _, histograms in store.everything().values()] == [2]
 
 
 def test_exemplars_and_histograms_count_as_what_they_cost():
     store = Store(TOCSIN, scratch())
-    for status, text in (push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
-                         push(store, [({"__name__": "h"}, [(NOW, (0, 0.0, []))] * 100)], times=700)):
+    for status, text in (
+        push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
+        push(store, [({"__name__": "h"}, [(NOW, (0, 0.0, []))] * 100)], times=700),
+    ):
         assert status == 400 and "request too large" in text, (status, text[:200])
 
 
 def test_a_giant_series_is_left_out_and_the_rest_is_kept():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     pair = {"cluster": "c", "__replica__": "a"}
-    giants = [({f"l{i}": "v" for i in range(1100)}, ONE), ({"long": "x" * 1100000}, ONE), ({}, [(NOW, (0, 0.0, [0] * 70000))])]
+    giants = [
+        ({f"l{i}": "v" for i in range(1100)}, ONE),
+        ({"long": "x" * 1100000}, ONE),
+        ({}, [(NOW, (0, 0.0, [0] * 70000))]),
+    ]
     for i, (labels, samples) in enumerate(giants):
         for sender in ({}, pair):
-            status, text = push(store, [({"__name__": "giant", **labels, **sender}, samples), ({"__name__": f"good{i}", **sender}, ONE)])
+            status, text = push(
+                store,
+                [
+                    ({"__name__": "giant", **labels, **sender}, samples),
+                    ({"__name__": f"good{i}", **sender}, ONE),
+                ],
+            )
             assert status == 400 and len(text.splitlines()) == 1, (status, text[:200])
-    assert stored(store) == [{"__name__": f"good{i}", **more} for i in range(3) for more in ({"cluster": "c"}, {})], stored(store)
+    assert stored(store) == [
+        {"__name__": f"good{i}", **more} for i in range(3) for more in ({"cluster": "c"}, {})
+    ], stored(store)
 
 
 def test_a_label_that_only_some_series_have_names_no_replica():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
-    lags, other = [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"], {"__name__": "up", "cluster": "db"}
+    lags, other = (
+        [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"],
+        {"__name__": "up", "cluster": "db"},
+    )
     assert [push(store, [(lag, ONE), (other, ONE)])[0] for lag in lags] == [204, 204]
     assert stored(store) == [*lags, other], stored(store)
     assert [push(store, [(lag, ONE), ({**lag, **other}, ONE)])[0] for lag in lags] == [204, 202]
@@ -52,14 +80,33 @@ def test_a_label_that_only_some_series_have_names_no_replica():
 
 def test_a_giant_attribute_is_refused_before_it_is_printed():
     store = Store(TOCSIN, scratch(), extra=["--web.enable-otlp-receiver"])
-    point = {"timeUnixNano": str(NOW * 10**6), "asDouble": 1, "attributes": [{"key": "k", "value": {"stringValue": "x" * 1100000}}]}
-    body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "m", "gauge": {"dataPoints": [point]}}]}]}]})
-    status, _, text = call(store.port, "POST", "/api/v1/otlp/v1/metrics", body.encode(), {"Content-Type": "application/json"}, timeout=60)
+    point = {
+        "timeUnixNano": str(NOW * 10**6),
+        "asDouble": 1,
+        "attributes": [{"key": "k", "value": {"stringValue": "x" * 1100000}}],
+    }
+    body = json.dumps(
+        {
+            "resourceMetrics": [
+                {"scopeMetrics": [{"metrics": [{"name": "m", "gauge": {"dataPoints": [point]}}]}]}
+            ]
+        }
+    )
+    status, _, text = call(
+        store.port,
+        "POST",
+        "/api/v1/otlp/v1/metrics",
+        body.encode(),
+        {"Content-Type": "application/json"},
+        timeout=60,
+    )
     assert status == 400 and b"attribute too large" in text, (status, text[:200])
 
 
 def test_metadata_and_federation_do_not_ask_remote_read():
     sink = Sink(answer=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
-    assert [call(store.port, "GET", path)[0] for path in ("/api/v1/metadata", "/federate?match[]=up")] == [200, 200]
+    assert [
+        call(store.port, "GET", path)[0] for path in ("/api/v1/metadata", "/federate?match[]=up")
+    ] == [200, 200]
     assert sink.calls == []

@@ -1,5 +1,6 @@
 """tocsin scrapes and writes to Debian's Prometheus, which is away by turns, and dies itself meanwhile: every sample arrives,
 once."""
+
 import shutil
 import signal
 import time
@@ -23,19 +24,39 @@ def scrapes_go_on(store, count):
     since = time.time()
 
     def scraped():
-        return sum(t > since for ts in store.samples('up{job="node"}', time.time(), 60 + count).values() for t in ts) >= count
+        return (
+            sum(
+                t > since
+                for ts in store.samples('up{job="node"}', time.time(), 60 + count).values()
+                for t in ts
+            )
+            >= count
+        )
+
     wait_for(f"{count} more scrapes", scraped, 40 + count, every=count / 40)
 
 
 def without_replica(found):
-    return {json.dumps({k: v for k, v in json.loads(ls).items() if k != "replica"}, sort_keys=True): xs for ls, xs in found.items()}
+    return {
+        json.dumps({k: v for k, v in json.loads(ls).items() if k != "replica"}, sort_keys=True): xs
+        for ls, xs in found.items()
+    }
 
 
 def test_every_sample_arrives_through_outages_and_deaths_of_either_side():
     exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "far": far}
-    Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
-             "--collector.cpu", "--collector.stat", "--collector.loadavg"], name="exporter")
+    Process(
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{exporter}",
+            "--collector.disable-defaults",
+            "--collector.cpu",
+            "--collector.stat",
+            "--collector.loadavg",
+        ],
+        name="exporter",
+    )
     wait_for("the exporter", lambda: call(exporter, "GET", "/metrics")[0] == 200)
     receiver = Store("prometheus", theirs, port=far)
     began = time.time()
@@ -54,18 +75,34 @@ def test_every_sample_arrives_through_outages_and_deaths_of_either_side():
     until = time.time() - 0.5
     seconds = int(until - began) + 5
     want = tocsin.samples('{job="node"}', until, seconds)
-    wait_for("all of it to arrive", lambda: without_replica(receiver.samples('{job="node"}', until, seconds)) == want, 30, every=0.2)
+    wait_for(
+        "all of it to arrive",
+        lambda: without_replica(receiver.samples('{job="node"}', until, seconds)) == want,
+        30,
+        every=0.2,
+    )
     assert sum(map(len, want.values())) > 20 * len(want)
     assert metric(tocsin.port, "prometheus_remote_storage_samples_failed_total") == 0
 
 
 def test_prometheus_sends_and_reads_through_outages_of_either_side():
     exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
-    Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
-             "--collector.loadavg"], name="exporter")
+    Process(
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{exporter}",
+            "--collector.disable-defaults",
+            "--collector.loadavg",
+        ],
+        name="exporter",
+    )
     began, tocsin = time.time(), Store(TOCSIN, ours, port=far)
     sender = Store("prometheus", theirs, CONFIG % {"exporter": exporter, "far": far})
-    reader = Store("prometheus", scratch() + "/data", f"remote_read: [{{url: 'http://127.0.0.1:{far}/api/v1/read', read_recent: true}}]")
+    reader = Store(
+        "prometheus",
+        scratch() + "/data",
+        f"remote_read: [{{url: 'http://127.0.0.1:{far}/api/v1/read', read_recent: true}}]",
+    )
     scrapes_go_on(tocsin, 4)
     tocsin.kill()
     scrapes_go_on(sender, OUTAGE_SCRAPES)
@@ -76,12 +113,20 @@ def test_prometheus_sends_and_reads_through_outages_of_either_side():
     scrapes_go_on(sender, 8)
     until = time.time() - 1
     asked = '{job="node"}', until, int(until - began) + 5
-    wait_for("all of it to be read back", lambda: without_replica(reader.samples(*asked)) == sender.samples(*asked), 60, every=0.2)
+    wait_for(
+        "all of it to be read back",
+        lambda: without_replica(reader.samples(*asked)) == sender.samples(*asked),
+        60,
+        every=0.2,
+    )
 
 
 def test_sending_goes_on_after_the_log_was_removed():
     receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
-    config = "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]" % receiver.port
+    config = (
+        "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]"
+        % receiver.port
+    )
     for name in ("before", "after"):
         sender = Store(TOCSIN, data, config)
         write(sender.port, [({"__name__": name}, [(int(time.time() * 1000), 1)])])
@@ -94,12 +139,25 @@ def test_what_waits_is_sent_after_its_entry_moved_or_was_named():
     """Both entries have one URL, as tenants do; the first sends nothing, so it is always at the end of the log."""
     port = free_port()
     entry = f"url: 'http://127.0.0.1:{port}/api/v1/write', queue_config: {{batch_send_deadline: 50ms, max_backoff: 200ms}}"
-    idle, moved, named = f"{{{entry}, write_relabel_configs: [{{action: drop}}]}}", f"{{{entry}}}", f"{{{entry}, name: n}}"
-    cases = {"moved": ([idle, moved], [moved]), "pushed": ([moved], [idle, moved]), "named": ([moved], [named])}
+    idle, moved, named = (
+        f"{{{entry}, write_relabel_configs: [{{action: drop}}]}}",
+        f"{{{entry}}}",
+        f"{{{entry}, name: n}}",
+    )
+    cases = {
+        "moved": ([idle, moved], [moved]),
+        "pushed": ([moved], [idle, moved]),
+        "named": ([moved], [named]),
+    }
     text = lambda entries: f"remote_write: [{', '.join(entries)}]\n"
     for name, (before, after) in cases.items():
         data = scratch() + "/data"
-        sender = Store(TOCSIN, data, text(before), extra=["--web.enable-lifecycle", "--storage.remote.flush-deadline=100ms"])
+        sender = Store(
+            TOCSIN,
+            data,
+            text(before),
+            extra=["--web.enable-lifecycle", "--storage.remote.flush-deadline=100ms"],
+        )
         write(sender.port, [({"__name__": name}, [(int(time.time() * 1000), 1)])])
         wait_for("an attempt", lambda: "connection refused" in sender.output())
         with open(sender.config, "w", encoding="utf-8") as f:
@@ -113,14 +171,29 @@ def test_what_waits_is_sent_after_its_entry_moved_or_was_named():
 
 def test_shards_stay_together_through_a_backlog_of_hours():
     receiver, now = Store(TOCSIN, scratch()), int(time.time() * 1000)
-    entry = {"url": f"http://127.0.0.1:{receiver.port}/api/v1/write", "queue_config": {"min_shards": 4, "batch_send_deadline": "1s"}}
+    entry = {
+        "url": f"http://127.0.0.1:{receiver.port}/api/v1/write",
+        "queue_config": {"min_shards": 4, "batch_send_deadline": "1s"},
+    }
     sender = Store(TOCSIN, scratch(), json.dumps({"remote_write": [entry]}))
-    write(sender.port, [({"__name__": f"m{i}"}, [(now - minutes * 60000, 1)]) for minutes in range(300, 0, -10) for i in range(20)])
-    wait_for("all of it to arrive", lambda: receiver.everything() == sender.everything(), 30, every=0.2)
+    write(
+        sender.port,
+        [
+            ({"__name__": f"m{i}"}, [(now - minutes * 60000, 1)])
+            for minutes in range(300, 0, -10)
+            for i in range(20)
+        ],
+    )
+    wait_for(
+        "all of it to arrive", lambda: receiver.everything() == sender.everything(), 30, every=0.2
+    )
 
 
 def test_there_are_no_more_shards_than_a_restart_can_read():
-    entry = {"url": f"http://127.0.0.1:{free_port()}/api/v1/write", "queue_config": {"min_shards": 10001, "max_shards": 20000}}
+    entry = {
+        "url": f"http://127.0.0.1:{free_port()}/api/v1/write",
+        "queue_config": {"min_shards": 10001, "max_shards": 20000},
+    }
     data, config = scratch(), json.dumps({"remote_write": [entry]})
     assert Store(TOCSIN, data, config).stop() == 0
     sender = Store(TOCSIN, data, config)
@@ -137,25 +210,49 @@ def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
-            body, answer = self.rfile.read(int(self.headers["Content-Length"])), script.pop(0) if script else "204 No Content"
+            body, answer = (
+                self.rfile.read(int(self.headers["Content-Length"])),
+                script.pop(0) if script else "204 No Content",
+            )
             asked.append((self.client_address, self.path, frozenset(self.headers.items())))
             self.close_connection = "close" in answer
             if answer != "close":
-                rest = "\r\n" if answer[:3] == "204" else "Content-Length: 3000\r\n\r\n" + "x" * 3000
-                self.wfile.write(f"HTTP/1.1 {answer}\r\n{rest[:30] if 'Stalls' in answer else rest}".encode())
+                rest = (
+                    "\r\n" if answer[:3] == "204" else "Content-Length: 3000\r\n\r\n" + "x" * 3000
+                )
+                self.wfile.write(
+                    f"HTTP/1.1 {answer}\r\n{rest[:30] if 'Stalls' in answer else rest}".encode()
+                )
             if answer[0] in "24" and "faulty" not in answer:
                 taken.append(body)
 
     far = http.server.HTTPServer(("127.0.0.1", 0), Far)
     far.handle_error = lambda *_: None
     threading.Thread(target=far.serve_forever, daemon=True).start()
-    entry = {"url": f"http://localhost:{far.server_port}/push?a=b", "headers": {"X-Scope-OrgID": "t", "Transfer-Encoding": "chunked"},
-             "remote_timeout": "2s", "metadata_config": {"send": False}, "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"}}
+    entry = {
+        "url": f"http://localhost:{far.server_port}/push?a=b",
+        "headers": {"X-Scope-OrgID": "t", "Transfer-Encoding": "chunked"},
+        "remote_timeout": "2s",
+        "metadata_config": {"send": False},
+        "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"},
+    }
     sender = Store(TOCSIN, scratch(), json.dumps({"remote_write": [entry]}))
-    troubles = ["503 Away", "close", "307 There\r\nLocation: /other", "400 Never", "204 No Content\r\nConnection: close", "200 OK",
-                "200 OK\r\nfaulty", "200 Stalls"]
-    for n, answer in enumerate(x for trouble in troubles for x in ["204 No Content"] * 3 + [trouble]):
-        script[:] = [answer] * (2 if answer[0] == "3" else 1)  # the client asks again before it follows
+    troubles = [
+        "503 Away",
+        "close",
+        "307 There\r\nLocation: /other",
+        "400 Never",
+        "204 No Content\r\nConnection: close",
+        "200 OK",
+        "200 OK\r\nfaulty",
+        "200 Stalls",
+    ]
+    for n, answer in enumerate(
+        x for trouble in troubles for x in ["204 No Content"] * 3 + [trouble]
+    ):
+        script[:] = [answer] * (
+            2 if answer[0] == "3" else 1
+        )  # the client asks again before it follows
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
     script[:] = ["200 Stalls"]  # for the client, too
@@ -165,26 +262,56 @@ def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood
     assert len(set(taken)) == len(taken) == 4 * len(troubles) + 2
     assert asked[0][0] != asked[1][0] == asked[2][0] == asked[3][0]
     assert [path for _, path, _ in asked if path != "/push?a=b"] == ["/other"]
-    assert len({frozenset(h for h in headers if h[0] not in ("Content-Length", "Retry-Attempt", "Referer")) for _, _, headers in asked}) == 1, asked
+    assert (
+        len(
+            {
+                frozenset(
+                    h for h in headers if h[0] not in ("Content-Length", "Retry-Attempt", "Referer")
+                )
+                for _, _, headers in asked
+            }
+        )
+        == 1
+    ), asked
     assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
 def test_an_agent_scrapes_and_sends_and_answers_no_queries():
     exporter, far = free_port(), free_port()
-    Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
-             "--collector.cpu"], name="exporter")
+    Process(
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{exporter}",
+            "--collector.disable-defaults",
+            "--collector.cpu",
+        ],
+        name="exporter",
+    )
     receiver = Store("prometheus", scratch() + "/data", port=far)
     path, port, folder = os.path.join(scratch(), "agent.yml"), free_port(), scratch()
     with open(path, "w", encoding="utf-8") as f:
         f.write(CONFIG % {"exporter": exporter, "far": far})
-    argv = [TOCSIN, "--agent", f"--config.file={path}", f"--storage.agent.path={folder}/data", f"--web.listen-address=127.0.0.1:{port}"]
+    argv = [
+        TOCSIN,
+        "--agent",
+        f"--config.file={path}",
+        f"--storage.agent.path={folder}/data",
+        f"--web.listen-address=127.0.0.1:{port}",
+    ]
     agent = Process(argv, name="agent")
-    wait_for("samples to arrive", lambda: receiver.get("/api/v1/query", query='up{job="node",replica="a"}')["result"], 30)
+    wait_for(
+        "samples to arrive",
+        lambda: receiver.get("/api/v1/query", query='up{job="node",replica="a"}')["result"],
+        30,
+    )
     status, _, body = call(port, "GET", "/api/v1/query?query=up")
     assert status == 422 and b"unavailable with Prometheus Agent" in body, (status, body)
     assert call(port, "GET", "/federate?match[]=up")[0] == 500
-    assert [call(port, "POST", "/api/v1/read", body)[0] for body in (b"junk", b"\x04\x0c\x0a\x02\x10\x02")] == [400, 500]
+    assert [
+        call(port, "POST", "/api/v1/read", body)[0]
+        for body in (b"junk", b"\x04\x0c\x0a\x02\x10\x02")
+    ] == [400, 500]
     assert get_json(port, "/api/v1/targets")["data"]["activeTargets"]
     agent.stop()
     code, _, err = run(argv + ["--storage.tsdb.path=x"])

@@ -1,4 +1,5 @@
 """`tocsin rule`: asks queriers, tells Alertmanagers, keeps series of its own. The querier here is a stand-in that remembers what it was asked."""
+
 import http.server
 import json
 import os
@@ -14,17 +15,48 @@ from shipping_test import make_data, ready, server
 
 class Querier:
     def __init__(self):
-        self.asked, self.since, querier = [], None, self  # since: when a replica saw the alert that waits
+        self.asked, self.since, querier = (
+            [],
+            None,
+            self,
+        )  # since: when a replica saw the alert that waits
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
-                form = urllib.parse.parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
+                form = urllib.parse.parse_qs(
+                    self.rfile.read(int(self.headers["Content-Length"])).decode()
+                )
                 querier.asked.append({k: v[0] for k, v in form.items()})
-                found = [] if "nothing" in form["query"][0] else [{"metric": {"job": "a", "replica": "q"}, "value": [float(form["time"][0]), "1"]}]
+                found = (
+                    []
+                    if "nothing" in form["query"][0]
+                    else [
+                        {
+                            "metric": {"job": "a", "replica": "q"},
+                            "value": [float(form["time"][0]), "1"],
+                        }
+                    ]
+                )
                 if "ALERTS_FOR_STATE" in form["query"][0]:
-                    found = [{"metric": {"__name__": "ALERTS_FOR_STATE", "alertname": "Later", "job": "a", "replica": "q", "ruler": "r"},
-                              "value": [float(form["time"][0]), str(querier.since)]}] if querier.since else []
-                body = json.dumps({"status": "success", "data": {"resultType": "vector", "result": found}}).encode()
+                    found = (
+                        [
+                            {
+                                "metric": {
+                                    "__name__": "ALERTS_FOR_STATE",
+                                    "alertname": "Later",
+                                    "job": "a",
+                                    "replica": "q",
+                                    "ruler": "r",
+                                },
+                                "value": [float(form["time"][0]), str(querier.since)],
+                            }
+                        ]
+                        if querier.since
+                        else []
+                    )
+                body = json.dumps(
+                    {"status": "success", "data": {"resultType": "vector", "result": found}}
+                ).encode()
                 self.send_response(200)
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
@@ -54,9 +86,23 @@ RULES = """groups:
 class Ruler(Process):
     def __init__(self, folder, *more, replica="x"):
         self.port, self.grpc_port = free_port(), free_port()
-        super().__init__([TOCSIN, "rule", f"--data-dir={folder}/{replica}", f"--rule-file={folder}*/*.yml", "--eval-interval=1s", "--resend-delay=1s",
-                          '--label=ruler="r"', f'--label=replica="{replica}"', "--alert.label-drop=replica", f"--http-address=127.0.0.1:{self.port}",
-                          f"--grpc-address=127.0.0.1:{self.grpc_port}", *more], name="ruler")
+        super().__init__(
+            [
+                TOCSIN,
+                "rule",
+                f"--data-dir={folder}/{replica}",
+                f"--rule-file={folder}*/*.yml",
+                "--eval-interval=1s",
+                "--resend-delay=1s",
+                '--label=ruler="r"',
+                f'--label=replica="{replica}"',
+                "--alert.label-drop=replica",
+                f"--http-address=127.0.0.1:{self.port}",
+                f"--grpc-address=127.0.0.1:{self.grpc_port}",
+                *more,
+            ],
+            name="ruler",
+        )
 
     def groups(self):
         return {g["name"]: g for g in get_json(self.port, "/api/v1/rules")["data"]["groups"]}
@@ -66,7 +112,11 @@ class Ruler(Process):
         return groups and all(r["health"] == "ok" for g in groups.values() for r in g["rules"])
 
     def pending_since(self):
-        return [a["activeAt"] for a in get_json(self.port, "/api/v1/alerts")["data"]["Alerts"] or [] if a["state"] == "pending"]
+        return [
+            a["activeAt"]
+            for a in get_json(self.port, "/api/v1/alerts")["data"]["Alerts"] or []
+            if a["state"] == "pending"
+        ]
 
 
 def write_rules(folder, text):
@@ -77,24 +127,48 @@ def write_rules(folder, text):
 def test_a_ruler_asks_tells_and_goes_on_after_a_restart():
     folder, querier, sink = scratch(), Querier(), Sink()
     write_rules(folder, RULES)
-    flags = (f"--query=127.0.0.1:{free_port()}", f"--query={querier.address}",  # nobody listens at the first
-             f"--alertmanagers.url=http://127.0.0.1:{sink.port}/am", "--alert.query-url=http://q", "--for-grace-period=0s")
+    flags = (
+        f"--query=127.0.0.1:{free_port()}",
+        f"--query={querier.address}",  # nobody listens at the first
+        f"--alertmanagers.url=http://127.0.0.1:{sink.port}/am",
+        "--alert.query-url=http://q",
+        "--for-grace-period=0s",
+    )
     ruler = Ruler(folder, *flags)
     wait_for("the rules", ruler.healthy)
     wait_for("an alert", sink.bodies)
     alert = sink.bodies()[0][0]
-    assert alert["labels"] == {"alertname": "Up", "job": "a", "severity": "page", "ruler": "r"}, alert
-    assert alert["annotations"] == {"text": "a"} and alert["generatorURL"] == "http://q/graph?g0.expr=up&g0.tab=1", alert
+    assert alert["labels"] == {"alertname": "Up", "job": "a", "severity": "page", "ruler": "r"}, (
+        alert
+    )
+    assert (
+        alert["annotations"] == {"text": "a"}
+        and alert["generatorURL"] == "http://q/graph?g0.expr=up&g0.tab=1"
+    ), alert
     assert sink.calls[0][1] == "/am/api/v2/alerts"
-    assert {(q["query"], q["partial_response"]) for q in querier.asked if "ALERTS" not in q["query"]} == {("up", "false"), ("up + 1", "true")}
+    assert {
+        (q["query"], q["partial_response"]) for q in querier.asked if "ALERTS" not in q["query"]
+    } == {("up", "false"), ("up + 1", "true")}
     metrics = samples(ruler.port)
     told = f'{{alertmanager="http://127.0.0.1:{sink.port}/am/api/v2/alerts"}}'
-    assert metrics["thanos_alert_sender_alerts_sent_total" + told] > 0 and metrics["thanos_alert_queue_alerts_dropped_total"] == 0
-    assert metrics[f'thanos_rule_loaded_rules{{file="{folder}/rules.yml",group="all",strategy="abort"}}'] == 3, metrics
+    assert (
+        metrics["thanos_alert_sender_alerts_sent_total" + told] > 0
+        and metrics["thanos_alert_queue_alerts_dropped_total"] == 0
+    )
+    assert (
+        metrics[
+            f'thanos_rule_loaded_rules{{file="{folder}/rules.yml",group="all",strategy="abort"}}'
+        ]
+        == 3
+    ), metrics
     groups = ruler.groups()
-    assert groups["some"]["partialResponseStrategy"] == "WARN" and [r["name"] for r in groups["all"]["rules"]] == ["Later", "Up", "a:recorded"]
+    assert groups["some"]["partialResponseStrategy"] == "WARN" and [
+        r["name"] for r in groups["all"]["rules"]
+    ] == ["Later", "Up", "a:recorded"]
     stored = get_json(ruler.port, "/api/v1/query?query=a:recorded")["data"]["result"]
-    assert [s["metric"] for s in stored] == [{"__name__": "a:recorded", "job": "a", "replica": "q"}], stored
+    assert [s["metric"] for s in stored] == [
+        {"__name__": "a:recorded", "job": "a", "replica": "q"}
+    ], stored
 
     write_rules(folder, RULES + "- {name: more, rules: [{record: m, expr: nothing}]}\n")
     ruler.signal(signal.SIGHUP)
@@ -106,11 +180,16 @@ def test_a_ruler_asks_tells_and_goes_on_after_a_restart():
     write_rules(folder, RULES)
     assert call(ruler.port, "POST", "/-/reload")[0] == 200 and "more" not in ruler.groups()
 
-    wait_for("series of the alert that waits", lambda: get_json(ruler.port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"])
+    wait_for(
+        "series of the alert that waits",
+        lambda: get_json(ruler.port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"],
+    )
     assert ruler.stop() == 0, ruler.output()
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     second = Ruler(folder, *flags)
-    wait_for("the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped])
+    wait_for(
+        "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
+    )
     assert second.stop() == 0, second.output()
 
 
@@ -127,21 +206,56 @@ def test_a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
 def test_a_querier_shows_the_rules_of_two_replicas_once():
     folder, querier = scratch(), Querier()
     write_rules(folder, RULES)
-    rulers = [Ruler(folder, f"--query={querier.address}", f"--rule-concurrent-evaluation={n}", replica=r) for n, r in ((1, "x"), (4, "y"))]
+    rulers = [
+        Ruler(folder, f"--query={querier.address}", f"--rule-concurrent-evaluation={n}", replica=r)
+        for n, r in ((1, "x"), (4, "y"))
+    ]
     port = free_port()
-    view = Process([TOCSIN, "query", "--query.replica-label=replica", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}",
-                    *(f"--endpoint=127.0.0.1:{r.grpc_port}" for r in rulers)], name="query")
+    view = Process(
+        [
+            TOCSIN,
+            "query",
+            "--query.replica-label=replica",
+            f"--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+            *(f"--endpoint=127.0.0.1:{r.grpc_port}" for r in rulers),
+        ],
+        name="query",
+    )
 
     def groups(*filters):
         return get_json(port, "/api/v1/rules?" + "&".join(filters))["data"]["groups"]
 
-    wait_for("both rulers", lambda: len([s for s in get_json(port, "/api/v1/stores")["data"].get("rule", []) if not s["lastError"]]) == 2)
+    wait_for(
+        "both rulers",
+        lambda: (
+            len(
+                [
+                    s
+                    for s in get_json(port, "/api/v1/stores")["data"].get("rule", [])
+                    if not s["lastError"]
+                ]
+            )
+            == 2
+        ),
+    )
     wait_for("the rules", lambda: all(r["health"] == "ok" for g in groups() for r in g["rules"]))
     seen = groups()
-    assert [(g["name"], [r["name"] for r in g["rules"]]) for g in seen] == [("all", ["Later", "Up", "a:recorded"]), ("some", ["a:partial"])], seen
-    assert seen[0]["rules"][1]["labels"] == {"ruler": "r", "severity": "page"} and seen[0]["rules"][1]["state"] == "firing", seen
-    assert [r["name"] for g in groups("type=alert", "match[]={severity=\"page\"}") for r in g["rules"]] == ["Up"]
-    assert {a["state"] for a in get_json(port, "/api/v1/alerts")["data"]["alerts"]} == {"pending", "firing"}
+    assert [(g["name"], [r["name"] for r in g["rules"]]) for g in seen] == [
+        ("all", ["Later", "Up", "a:recorded"]),
+        ("some", ["a:partial"]),
+    ], seen
+    assert (
+        seen[0]["rules"][1]["labels"] == {"ruler": "r", "severity": "page"}
+        and seen[0]["rules"][1]["state"] == "firing"
+    ), seen
+    assert [
+        r["name"] for g in groups("type=alert", 'match[]={severity="page"}') for r in g["rules"]
+    ] == ["Up"]
+    assert {a["state"] for a in get_json(port, "/api/v1/alerts")["data"]["alerts"]} == {
+        "pending",
+        "firing",
+    }
     assert rulers[0].stop() == 0
     assert len(groups()) == 2
     assert [p.stop() for p in (view, rulers[1])] == [0, 0], view.output()
@@ -149,9 +263,24 @@ def test_a_querier_shows_the_rules_of_two_replicas_once():
 
 def test_queriers_are_asked_by_grpc():
     folder, ports = scratch(), [free_port(), free_port()]
-    write_rules(folder, """groups: [{name: g, rules: [{record: a, expr: 'label_replace(vector(3), "x", "y", "", "")'}, {alert: A, expr: vector(1)}]}]""")
-    querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{ports[0]}", f"--grpc-address=127.0.0.1:{ports[1]}"], name="query")
-    ruler = Ruler(folder, f"--grpc-query-endpoint=127.0.0.1:{free_port()}", f"--grpc-query-endpoint=dns+127.0.0.1:{ports[1]}")
+    write_rules(
+        folder,
+        """groups: [{name: g, rules: [{record: a, expr: 'label_replace(vector(3), "x", "y", "", "")'}, {alert: A, expr: vector(1)}]}]""",
+    )
+    querier = Process(
+        [
+            TOCSIN,
+            "query",
+            f"--http-address=127.0.0.1:{ports[0]}",
+            f"--grpc-address=127.0.0.1:{ports[1]}",
+        ],
+        name="query",
+    )
+    ruler = Ruler(
+        folder,
+        f"--grpc-query-endpoint=127.0.0.1:{free_port()}",
+        f"--grpc-query-endpoint=dns+127.0.0.1:{ports[1]}",
+    )
     wait_for("the series", lambda: get_json(ruler.port, "/api/v1/query?query=a")["data"]["result"])
     found = get_json(ruler.port, "/api/v1/query?query=a")["data"]["result"][0]
     assert found["metric"] == {"__name__": "a", "x": "y"} and found["value"][1] == "3", found
@@ -163,11 +292,18 @@ def test_its_blocks_go_into_the_bucket():
     folder, bucket, querier = scratch(), scratch(), Querier()
     os.rename(make_data(6), folder + "/x")
     blocks = {m for m in os.listdir(folder + "/x") if os.path.exists(f"{folder}/x/{m}/meta.json")}
-    store = f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
-    ruler = Ruler(folder, f"--query={querier.address}", store, "--tsdb.retention=1h")  # all are too old from the first moment on
+    store = (
+        f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
+    )
+    ruler = Ruler(
+        folder, f"--query={querier.address}", store, "--tsdb.retention=1h"
+    )  # all are too old from the first moment on
     wait_for("the uploads", lambda: {m["ulid"] for m, _ in metas(bucket)} == blocks)
     assert len(blocks) == 3 and ruler.stop() == 0, ruler.output()
-    assert {(m["thanos"]["source"], json.dumps(m["thanos"]["labels"], sort_keys=True)) for m, _ in metas(bucket)} == {("ruler", '{"replica": "x", "ruler": "r"}')}
+    assert {
+        (m["thanos"]["source"], json.dumps(m["thanos"]["labels"], sort_keys=True))
+        for m, _ in metas(bucket)
+    } == {("ruler", '{"replica": "x", "ruler": "r"}')}
 
 
 def test_with_remote_write_it_is_no_store():
@@ -176,22 +312,49 @@ def test_with_remote_write_it_is_no_store():
     far = server(scratch(), port, "--web.enable-remote-write-receiver")
     wait_for("the far end", ready(port))
     os.environ["FAR"] = f"127.0.0.1:{port}"
-    flags = (f"--query={querier.address}", "--remote-write.config=remote_write: [{url: 'http://$(FAR)/api/v1/write'}]", "--for-grace-period=0s")
+    flags = (
+        f"--query={querier.address}",
+        "--remote-write.config=remote_write: [{url: 'http://$(FAR)/api/v1/write'}]",
+        "--for-grace-period=0s",
+    )
     ruler = Ruler(folder, *flags)
-    wait_for("the series", lambda: get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"])
+    wait_for(
+        "the series", lambda: get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"]
+    )
     found = get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"][0]["metric"]
-    assert found == {"__name__": "a:recorded", "job": "a", "replica": "q", "ruler": "r"}, found  # its own labels win
-    wait_for("series of the alert that waits", lambda: get_json(port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"])
+    assert found == {"__name__": "a:recorded", "job": "a", "replica": "q", "ruler": "r"}, (
+        found
+    )  # its own labels win
+    wait_for(
+        "series of the alert that waits",
+        lambda: get_json(port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"],
+    )
     assert ruler.stop() == 0 and far.stop() == 0, ruler.output()
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     second = Ruler(folder, *flags)  # the far end is gone
-    wait_for("the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped])
+    wait_for(
+        "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
+    )
     assert second.stop() == 0, second.output()
 
 
 def test_flags_that_cannot_be_meant_end_it():
-    for flags, why in ((["--query=a:1", "--label=x"], "unrecognized label"), ([], "no query configuration"), (["--query=a:1", "--query=a:1"], "duplicated"),
-                       (["--query=a:1", "--alertmanagers.url=am:9093"], "alertmanagers.url")):
-        ruler = Process([TOCSIN, "rule", f"--data-dir={scratch()}", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags], name="ruler")
+    for flags, why in (
+        (["--query=a:1", "--label=x"], "unrecognized label"),
+        ([], "no query configuration"),
+        (["--query=a:1", "--query=a:1"], "duplicated"),
+        (["--query=a:1", "--alertmanagers.url=am:9093"], "alertmanagers.url"),
+    ):
+        ruler = Process(
+            [
+                TOCSIN,
+                "rule",
+                f"--data-dir={scratch()}",
+                "--http-address=127.0.0.1:0",
+                "--grpc-address=127.0.0.1:0",
+                *flags,
+            ],
+            name="ruler",
+        )
         wait_for("its end", lambda r=ruler: not r.alive())
         assert why in ruler.output(), (flags, ruler.output())

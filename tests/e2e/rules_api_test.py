@@ -1,4 +1,5 @@
 """Rules that clients of Mimir's and Cortex's ruler keep here: in force at once, in every replica, after a restart."""
+
 import os
 import threading
 
@@ -23,9 +24,21 @@ def start(name, gossip, other, **kept):
     folder = kept.pop("storage", None) or scratch()
     with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(FILE)
-    return Server(CONFIG, storage=folder, cluster=f"127.0.0.1:{gossip}", name=name, extra=[
-        f"--storage.tsdb.path={folder}/tsdb", f"--ruler.path={folder}/ruler", f"--cluster.peer=127.0.0.1:{other}",
-        f"--cluster.peer-name={name}", "--cluster.settle-timeout=1s", "--web.enable-lifecycle"], **kept)
+    return Server(
+        CONFIG,
+        storage=folder,
+        cluster=f"127.0.0.1:{gossip}",
+        name=name,
+        extra=[
+            f"--storage.tsdb.path={folder}/tsdb",
+            f"--ruler.path={folder}/ruler",
+            f"--cluster.peer=127.0.0.1:{other}",
+            f"--cluster.peer-name={name}",
+            "--cluster.settle-timeout=1s",
+            "--web.enable-lifecycle",
+        ],
+        **kept,
+    )
 
 
 def groups(server):
@@ -39,7 +52,13 @@ def value(server, series):
 
 
 def post(server, path, name, record, number):
-    status, headers, body = call(server.port, "POST", path, GROUP % (name, record, number), {"Content-Type": "application/yaml"})
+    status, headers, body = call(
+        server.port,
+        "POST",
+        path,
+        GROUP % (name, record, number),
+        {"Content-Type": "application/yaml"},
+    )
     assert status == 202 and json.loads(body) == ACCEPTED, (status, body)
 
 
@@ -54,15 +73,31 @@ def test_replicas_have_the_same_rules():
     everything = [("one", "g1"), ("one", "g2"), ("other", "g3"), ("rules.yml", "of a file")]
     for server in (a, b):
         wait_for("all groups", lambda s=server: groups(s) == everything)
-        wait_for("their series", lambda s=server: [value(s, n) for n in ("one", "two", "three", "file")] == ["1", "2", "3", "1"])
+        wait_for(
+            "their series",
+            lambda s=server: (
+                [value(s, n) for n in ("one", "two", "three", "file")] == ["1", "2", "3", "1"]
+            ),
+        )
     status, headers, body = call(b.port, "GET", "/config/v1/rules/team%2Fone/g1")
-    assert status == 200 and headers["content-type"] == "application/yaml" and body.startswith(b"name: g1\n"), body
+    assert (
+        status == 200
+        and headers["content-type"] == "application/yaml"
+        and body.startswith(b"name: g1\n")
+    ), body
     assert b'"team/one":\n- name: g1\n' in call(b.port, "GET", "/prometheus/config/v1/rules")[2]
-    status, _, body = call(a.port, "POST", "/config/v1/rules/other", "name: bad\nrules: [{record: x, expr: sum(}]\n")
+    status, _, body = call(
+        a.port, "POST", "/config/v1/rules/other", "name: bad\nrules: [{record: x, expr: sum(}]\n"
+    )
     assert status == 400 and b"could not parse expression" in body, (status, body)
-    assert call(a.port, "DELETE", "/config/v1/rules/other/none")[::2] == (404, b"group does not exist\n")
+    assert call(a.port, "DELETE", "/config/v1/rules/other/none")[::2] == (
+        404,
+        b"group does not exist\n",
+    )
     assert call(a.port, "GET", "/config/v1/rules/..%2Fx")[0] == 500
-    assert get_json(a.port, "/api/v1/status/buildinfo")["data"]["features"] == {"ruler_config_api": "true"}
+    assert get_json(a.port, "/api/v1/status/buildinfo")["data"]["features"] == {
+        "ruler_config_api": "true"
+    }
 
     assert call(a.port, "POST", "/-/reload")[0] == 200
     assert groups(a) == everything, groups(a)
@@ -71,7 +106,11 @@ def test_replicas_have_the_same_rules():
     assert call(a.port, "DELETE", "/config/v1/rules/other")[0] == 202
     post(a, "/config/v1/rules/team%2Fone", "g1", "one", 11)
     b = start("b", ports[1], ports[0], storage=b.folder, port=b.port)
-    wait_for("what it missed", lambda: groups(b) == [g for g in everything if g[0] != "other"] and value(b, "one") == "11", 30)
+    wait_for(
+        "what it missed",
+        lambda: groups(b) == [g for g in everything if g[0] != "other"] and value(b, "one") == "11",
+        30,
+    )
     files = sorted(os.listdir(b.folder + "/ruler"))
     assert files == ["groups", "team%2Fone.yaml"], files
     assert Process([TOCSINCTL, "check", "rules", f"{b.folder}/ruler/{files[1]}"]).p.wait(20) == 0
@@ -83,6 +122,7 @@ def test_changes_and_reloads_do_not_lose_each_other():
     def reload():
         for _ in range(20):
             assert call(server.port, "POST", "/-/reload")[0] == 200
+
     thread = threading.Thread(target=reload)
     thread.start()
     for i in range(60):
@@ -103,4 +143,6 @@ def test_a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
     os.rename(kept + ".aside", kept)
     assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 404
     server.kill()
-    assert groups(start("a", free_port(), free_port(), storage=server.folder)) == [("rules.yml", "of a file")]
+    assert groups(start("a", free_port(), free_port(), storage=server.folder)) == [
+        ("rules.yml", "of a file")
+    ]

@@ -1,5 +1,6 @@
 """From a page to a notification in three replicas that are both halves, each in a network namespace. While an alert is pending, something
 happens to the replica that would tell it: each time it is told once, and so is its end. Needs root, ip and nft."""
+
 import contextlib
 
 import pytest
@@ -34,14 +35,21 @@ class Page(http.server.BaseHTTPRequestHandler):
 
 class Replica(NetNode):
     def __init__(self, cluster, index, flags):
-        super().__init__(cluster, index, extra=[f"--cluster.peer-name=r{index}", f"--storage.tsdb.path={scratch()}", *flags])
+        super().__init__(
+            cluster,
+            index,
+            extra=[f"--cluster.peer-name=r{index}", f"--storage.tsdb.path={scratch()}", *flags],
+        )
         self.home = scratch()
 
     def begin(self, wait=True, **_):
         super().begin(storage=self.home, env={"REPLICA": str(self.index)})
 
     def holds(self, event):
-        return any(a["labels"]["event"] == event for a in self.ask("GET", "/api/v1/alerts")["data"]["alerts"])
+        return any(
+            a["labels"]["event"] == event
+            for a in self.ask("GET", "/api/v1/alerts")["data"]["alerts"]
+        )
 
 
 @contextlib.contextmanager
@@ -74,19 +82,34 @@ def test_each_event_is_told_once_and_so_is_its_end():
         }
 
         def told(event):
-            return [body["status"] for body in c.sink.bodies() if body["groupLabels"]["event"] == event]
+            return [
+                body["status"] for body in c.sink.bodies() if body["groupLabels"]["event"] == event
+            ]
+
         for event, (begin, end) in events.items():
             Page.event = event
-            wait_for(f"{event}: the first replica has the alert pending", lambda: first.holds(event), 30, 0.1)
+            wait_for(
+                f"{event}: the first replica has the alert pending",
+                lambda: first.holds(event),
+                30,
+                0.1,
+            )
             begin()
             wait_for(f"{event}: it is told", lambda: told(event), 60, 0.1)
             end()
             c.wait_whole(deadline=60)
-            wait_for(f"{event}: the first replica has the alert, too", lambda: first.ask("GET", "/api/v2/alerts?filter=event=" + event), 60, 0.1)
+            wait_for(
+                f"{event}: the first replica has the alert, too",
+                lambda: first.ask("GET", "/api/v2/alerts?filter=event=" + event),
+                60,
+                0.1,
+            )
             Page.event = None
             wait_for(f"{event}: its end is told", lambda: "resolved" in told(event), 60, 0.1)
         time.sleep(3 * c.peer_timeout)  # the last replica's turn is over by then
-        assert all(told(event) == ["firing", "resolved"] for event in events), {event: told(event) for event in events}
+        assert all(told(event) == ["firing", "resolved"] for event in events), {
+            event: told(event) for event in events
+        }
 
 
 def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others():
@@ -99,6 +122,7 @@ def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_th
 
         def told():
             return [body["status"] for body in c.sink.bodies()]
+
         Page.event, Page.hidden_from = "sleep", [n.host for n in others]
         wait_for("it is told", told, 60, 0.1)
         for _ in range(2):
@@ -107,7 +131,12 @@ def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_th
         Page.event, Page.hidden_from = None, ()
         wait_for("its end is told", lambda: "resolved" in told(), 60, 0.1)
         sleeper.signal(signal.SIGCONT)
-        wait_for("it has ended everywhere", lambda: not any(n.ask("GET", "/api/v2/alerts") for n in c.nodes), 60, 0.1)
+        wait_for(
+            "it has ended everywhere",
+            lambda: not any(n.ask("GET", "/api/v2/alerts") for n in c.nodes),
+            60,
+            0.1,
+        )
         time.sleep(3 * c.peer_timeout)
         assert told() == ["firing", "resolved"], told()
 
@@ -115,15 +144,30 @@ def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_th
 def test_a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
     """What its rules told lasts 16 s, and they are pending for 25: by default four minutes, and often five."""
     with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
+
         def told():
             return [body["status"] for body in c.sink.bodies()]
+
         Page.event, Page.hidden_from = "upgrade", ()
         wait_for("it is told", told, 60, 0.1)
         for node in c.nodes:
             node.stop()
             node.begin()
-            wait_for(f"{node.name} has it pending", lambda n=node: n.status() and n.holds("upgrade"), 30, 0.1)
-        wait_for("it fires on all", lambda: all(n.ask("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing" for n in c.nodes), 60, 0.1)
+            wait_for(
+                f"{node.name} has it pending",
+                lambda n=node: n.status() and n.holds("upgrade"),
+                30,
+                0.1,
+            )
+        wait_for(
+            "it fires on all",
+            lambda: all(
+                n.ask("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing"
+                for n in c.nodes
+            ),
+            60,
+            0.1,
+        )
         assert told() == ["firing"], told()
         Page.event = None
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
@@ -139,9 +183,19 @@ def test_and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out()
         for node in c.nodes:
             node.stop()
             node.begin()
-            wait_for(f"{node.name} has it pending", lambda n=node: n.status() and n.holds("upgrade"), 30, 0.1)
+            wait_for(
+                f"{node.name} has it pending",
+                lambda n=node: n.status() and n.holds("upgrade"),
+                30,
+                0.1,
+            )
         Page.event = None
-        wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
+        wait_for(
+            "its end is told",
+            lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
+            60,
+            0.1,
+        )
 
 
 def test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
@@ -149,14 +203,26 @@ def test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Rep
     with cluster(pending="0s") as c:
         first = c.nodes[0]
         Page.event, Page.hidden_from = "blind", ()
-        wait_for("it fires on all", lambda: c.sink.bodies() and all(n.holds("blind") for n in c.nodes), 60, 0.1)
+        wait_for(
+            "it fires on all",
+            lambda: c.sink.bodies() and all(n.holds("blind") for n in c.nodes),
+            60,
+            0.1,
+        )
         end(first)
         first.begin()
-        wait_for("it has settled", lambda: first.status()["status"] == "ready" and first.holds("blind"), 60, 0.1)
+        wait_for(
+            "it has settled",
+            lambda: first.status()["status"] == "ready" and first.holds("blind"),
+            60,
+            0.1,
+        )
         Page.hidden_from = [first.host]
         wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
         time.sleep(2 * c.peer_timeout)  # three of the group's intervals
-        assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask("GET", "/api/v2/alerts"), c.sink.bodies()
+        assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask(
+            "GET", "/api/v2/alerts"
+        ), c.sink.bodies()
 
 
 def test_so_does_one_that_was_killed_and_not_missed():
@@ -168,25 +234,49 @@ def test_what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_
     with cluster(pending="0s") as c:
         last = c.nodes[-1]
         Page.event, Page.hidden_from = "ghost", ()
-        wait_for("it fires on all", lambda: c.sink.bodies() and all(n.holds("ghost") for n in c.nodes), 60, 0.1)
+        wait_for(
+            "it fires on all",
+            lambda: c.sink.bodies() and all(n.holds("ghost") for n in c.nodes),
+            60,
+            0.1,
+        )
         last.kill()
         Page.event = None
         last.begin()
-        wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
+        wait_for(
+            "its end is told",
+            lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
+            60,
+            0.1,
+        )
 
 
 def test_a_rule_that_a_reload_removes_has_no_say_any_more():
     """A rollout has reached two replicas when the alert ends: on one the group has another name, on the other the rule."""
     with cluster(pending="0s") as c:
+
         def told():
             return [body["status"] for body in c.sink.bodies()]
+
         Page.event, Page.hidden_from = "rollout", ()
-        wait_for("it fires on all", lambda: told() and all(n.holds("rollout") for n in c.nodes), 60, 0.1)
+        wait_for(
+            "it fires on all", lambda: told() and all(n.holds("rollout") for n in c.nodes), 60, 0.1
+        )
         for node, names in zip(c.nodes, (("other", "Trouble"), ("g", "Other"))):
             with open(c.rules, "w", encoding="ascii") as f:
-                f.write("groups: [{name: %s, rules: [{alert: %s, expr: trouble, for: 1h}]}]" % names)
+                f.write(
+                    "groups: [{name: %s, rules: [{alert: %s, expr: trouble, for: 1h}]}]" % names
+                )
             node.signal(signal.SIGHUP)
-            wait_for(f"{node.name} has it pending", lambda n=node: [a["state"] for a in n.ask("GET", "/api/v1/alerts")["data"]["alerts"]] == ["pending"], 30, 0.1)
+            wait_for(
+                f"{node.name} has it pending",
+                lambda n=node: (
+                    [a["state"] for a in n.ask("GET", "/api/v1/alerts")["data"]["alerts"]]
+                    == ["pending"]
+                ),
+                30,
+                0.1,
+            )
         assert told() == ["firing"] and all(n.ask("GET", "/api/v2/alerts") for n in c.nodes), told()
         Page.event = None
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)

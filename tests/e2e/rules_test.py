@@ -1,4 +1,5 @@
 """Rules of tocsin itself: from a scraped page to one notification, alone and in a pair of which one half sees nothing."""
+
 import http.server
 import os
 import threading
@@ -60,8 +61,18 @@ def start(name, sink, extra=(), cluster="", tells=None, resend="2s"):
     with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(RULES)
     others = [{"static_configs": [{"targets": [f"127.0.0.1:{tells.port}"]}]}] if tells else []
-    server = Server(CONFIG % {"name": name, "page": page.port, "hook": sink.url, "tells": others}, storage=folder, cluster=cluster, name=name,
-                    extra=[f"--storage.tsdb.path={folder}/tsdb", "--web.enable-lifecycle", f"--rules.alert.resend-delay={resend}", *extra])
+    server = Server(
+        CONFIG % {"name": name, "page": page.port, "hook": sink.url, "tells": others},
+        storage=folder,
+        cluster=cluster,
+        name=name,
+        extra=[
+            f"--storage.tsdb.path={folder}/tsdb",
+            "--web.enable-lifecycle",
+            f"--rules.alert.resend-delay={resend}",
+            *extra,
+        ],
+    )
     server.page = page
     return server
 
@@ -76,7 +87,13 @@ def test_a_rule_fires_and_ends_with_one_notification_each():
     server.page.value = 75
     wait_for("it is told", lambda: told(sink) == ["firing"], 20)
     alert = sink.bodies()[0]["alerts"][0]
-    assert alert["labels"] == {"alertname": "Loaded", "cluster": "c", "instance": "one", "job": "page", "severity": "page"}, alert
+    assert alert["labels"] == {
+        "alertname": "Loaded",
+        "cluster": "c",
+        "instance": "one",
+        "job": "page",
+        "severity": "page",
+    }, alert
     assert alert["annotations"] == {"summary": "150 on one"}, alert
     rule = get_json(server.port, "/api/v1/rules?type=alert")["data"]["groups"][0]["rules"][0]
     assert rule["state"] == "firing" and rule["health"] == "ok", rule
@@ -90,18 +107,39 @@ def test_a_rule_fires_and_ends_with_one_notification_each():
 
 def test_a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
     sink, ports = Sink(), [free_port(), free_port()]
-    pair = [start(f"r{i}", sink, [f"--cluster.peer=127.0.0.1:{ports[1 - i]}", f"--cluster.peer-name=r{i}", "--cluster.peer-timeout=1s",
-                                  "--cluster.settle-timeout=5s"], f"127.0.0.1:{ports[i]}", resend="1m") for i in range(2)]
+    pair = [
+        start(
+            f"r{i}",
+            sink,
+            [
+                f"--cluster.peer=127.0.0.1:{ports[1 - i]}",
+                f"--cluster.peer-name=r{i}",
+                "--cluster.peer-timeout=1s",
+                "--cluster.settle-timeout=5s",
+            ],
+            f"127.0.0.1:{ports[i]}",
+            resend="1m",
+        )
+        for i in range(2)
+    ]
     for server in pair:
-        wait_for("the pair", lambda s=server: len(get_json(s.port, "/api/v2/status")["cluster"]["peers"]) == 2)
+        wait_for(
+            "the pair",
+            lambda s=server: len(get_json(s.port, "/api/v2/status")["cluster"]["peers"]) == 2,
+        )
     for server in pair:
         server.page.value = 75
     wait_for("it is told", lambda: told(sink) == ["firing"], 30)
-    firing = lambda s: [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
+    firing = lambda s: (
+        [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
+    )
     wait_for("both see it", lambda: firing(pair[0]) and firing(pair[1]))
     pair[1].page.value = 1
-    wait_for("one does not see it any more", lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [])
-    time.sleep(6) # three intervals of the group, in which nothing may be told
+    wait_for(
+        "one does not see it any more",
+        lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [],
+    )
+    time.sleep(6)  # three intervals of the group, in which nothing may be told
     assert told(sink) == ["firing"], told(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
     pair[0].page.value = 1
@@ -112,11 +150,24 @@ def test_a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
     sink, mesh = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, mesh)
-    goes = start("goes", sink, [*flags, f"--cluster.peer={mesh}"], f"127.0.0.1:{free_port()}", tells=stays, resend="1m")
-    wait_for("whom to tell", lambda: get_json(goes.port, "/api/v1/alertmanagers")["data"]["activeAlertmanagers"], 30)
+    goes = start(
+        "goes",
+        sink,
+        [*flags, f"--cluster.peer={mesh}"],
+        f"127.0.0.1:{free_port()}",
+        tells=stays,
+        resend="1m",
+    )
+    wait_for(
+        "whom to tell",
+        lambda: get_json(goes.port, "/api/v1/alertmanagers")["data"]["activeAlertmanagers"],
+        30,
+    )
     stays.page.value = goes.page.value = 75
     for server in stays, goes:
-        wait_for("it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30)
+        wait_for(
+            "it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30
+        )
     wait_for("it is told", lambda: told(sink), 30)
     goes.stop()
     stays.page.value = 1

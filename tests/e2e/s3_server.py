@@ -1,4 +1,5 @@
 """A bucket on a loopback port: a folder, served as S3, as far as Thanos's roles ask it. Signatures are not looked at."""
+
 import http.server
 import os
 import threading
@@ -47,21 +48,30 @@ class S3:
                 pass
 
         self.server = http.server.ThreadingHTTPServer((host, 0), Handler)
-        self.server.daemon_threads, self.server.handle_error = True, lambda *_: None  # clients are killed
+        self.server.daemon_threads, self.server.handle_error = (
+            True,
+            lambda *_: None,
+        )  # clients are killed
         self.address = f"{host}:{self.server.server_address[1]}"
-        self.config = (f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
-                       "access_key: k, secret_key: s}}")
+        self.config = (
+            f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
+            "access_key: k, secret_key: s}}"
+        )
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def bucket(self):
         return self.folder + "/b"
 
     def keys(self):
-        return sorted(os.path.relpath(os.path.join(top, name), self.bucket()) for top, _, names in os.walk(self.bucket()) for name in names)
+        return sorted(
+            os.path.relpath(os.path.join(top, name), self.bucket())
+            for top, _, names in os.walk(self.bucket())
+            for name in names
+        )
 
     def serve(self, request, body):
         url = urllib.parse.urlsplit(request.path)
-        key = urllib.parse.unquote(url.path)[len("/b/"):]
+        key = urllib.parse.unquote(url.path)[len("/b/") :]
         path = os.path.join(self.bucket(), key)
         if not key:
             self.list(request, {k: v[0] for k, v in urllib.parse.parse_qs(url.query).items()})
@@ -73,7 +83,10 @@ class S3:
             os.rename(new, path)
             request.answer(200, ETag='"x"')
         elif not os.path.isfile(path):
-            request.answer(204 if request.command == "DELETE" else 404, b"<Error><Code>NoSuchKey</Code></Error>" if request.command == "GET" else b"")
+            request.answer(
+                204 if request.command == "DELETE" else 404,
+                b"<Error><Code>NoSuchKey</Code></Error>" if request.command == "GET" else b"",
+            )
         elif request.command == "DELETE":
             os.unlink(path)
             request.answer(204)
@@ -86,11 +99,21 @@ class S3:
             whole = f.read()
         wanted = request.headers.get("Range") or request.headers.get("x-ms-range")
         if not wanted:
-            request.answer(200, whole, ETag='"x"', Last_Modified=formatdate(os.path.getmtime(path), usegmt=True))
+            request.answer(
+                200,
+                whole,
+                ETag='"x"',
+                Last_Modified=formatdate(os.path.getmtime(path), usegmt=True),
+            )
             return
-        first, _, last = wanted[len("bytes="):].partition("-")
-        part = whole[int(first):int(last) + 1 if last else None]
-        request.answer(206, part, ETag='"x"', Content_Range=f"bytes {first}-{int(first) + len(part) - 1}/{len(whole)}")
+        first, _, last = wanted[len("bytes=") :].partition("-")
+        part = whole[int(first) : int(last) + 1 if last else None]
+        request.answer(
+            206,
+            part,
+            ETag='"x"',
+            Content_Range=f"bytes {first}-{int(first) + len(part) - 1}/{len(whole)}",
+        )
 
     def contents(self, key):
         """By the time a compactor tells an upload that goes on from one that was given up."""
@@ -107,12 +130,22 @@ class S3:
         for key in self.keys():
             if key.startswith(prefix):
                 end = key.find(delimiter, len(prefix)) if delimiter else -1
-                found[key if end < 0 else key[:end + 1]] = end < 0
+                found[key if end < 0 else key[: end + 1]] = end < 0
         names = sorted(n for n in found if n > after)
-        return names[:self.page_size], found, len(names) > self.page_size
+        return names[: self.page_size], found, len(names) > self.page_size
 
     def list(self, request, query):
-        page, found, more = self.page(*(query.get(k, "") for k in ("prefix", "delimiter", "continuation-token")))
-        text = "".join(self.contents(n) if found[n] else f"<CommonPrefixes><Prefix>{escape(n)}</Prefix></CommonPrefixes>" for n in page)
+        page, found, more = self.page(
+            *(query.get(k, "") for k in ("prefix", "delimiter", "continuation-token"))
+        )
+        text = "".join(
+            self.contents(n)
+            if found[n]
+            else f"<CommonPrefixes><Prefix>{escape(n)}</Prefix></CommonPrefixes>"
+            for n in page
+        )
         token = f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if more else ""
-        request.answer(200, f"<ListBucketResult><IsTruncated>{str(more).lower()}</IsTruncated>{token}{text}</ListBucketResult>".encode())
+        request.answer(
+            200,
+            f"<ListBucketResult><IsTruncated>{str(more).lower()}</IsTruncated>{token}{text}</ListBucketResult>".encode(),
+        )

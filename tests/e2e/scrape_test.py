@@ -1,5 +1,6 @@
 """Scraping as a user sees it: targets of every temper on one server. The exact behaviour of single scrapes is held against recordings
 of Prometheus in the shared cases; here is what no recording has: hostile targets beside good ones, many beside dead ones."""
+
 import json
 import os
 import resource
@@ -42,7 +43,9 @@ class Exporter:
     def serve(self, connection):
         head = b""
         try:
-            connection = self.tls.wrap_socket(connection, server_side=True) if self.tls else connection
+            connection = (
+                self.tls.wrap_socket(connection, server_side=True) if self.tls else connection
+            )
             while True:
                 while b"\r\n\r\n" not in head:
                     more = connection.recv(65536)
@@ -60,8 +63,11 @@ class Exporter:
 
 
 def answer(connection, body, headers=b""):
-    connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n%s\r\n" %
-                       (len(body), headers) + body)
+    connection.sendall(
+        b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n%s\r\n"
+        % (len(body), headers)
+        + body
+    )
 
 
 def pack(size):
@@ -73,12 +79,12 @@ BOMB = pack(1 << 29)
 
 
 def good(connection):
-    answer(connection, b"# TYPE a counter\na{x=\"1\"} 1\nb 2\n")
+    answer(connection, b'# TYPE a counter\na{x="1"} 1\nb 2\n')
 
 
 def huge(connection):
     """A gigabyte of it, as fast as it is taken."""
-    piece = b"".join(b"huge{n=\"%d\"} 1\n" % i for i in range(5000))
+    piece = b"".join(b'huge{n="%d"} 1\n' % i for i in range(5000))
     connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\r\n")
     for _ in range((1 << 30) // len(piece)):
         connection.sendall(piece)
@@ -93,7 +99,11 @@ ZSTD_HEAD = b"\x28\xb5\x2f\xfd\x00\x58"
 
 def zstd_bomb(connection):
     """10 GB, in blocks of one byte that is repeated."""
-    answer(connection, ZSTD_HEAD + b"\x02\x00\x10#" * 80000 + b"\x03\x00\x10#", b"Content-Encoding: zstd\r\n")
+    answer(
+        connection,
+        ZSTD_HEAD + b"\x02\x00\x10#" * 80000 + b"\x03\x00\x10#",
+        b"Content-Encoding: zstd\r\n",
+    )
 
 
 def endless_head(connection):
@@ -116,10 +126,17 @@ def circle(connection):
 def many(connection):
     """Series that nobody has seen before, each time."""
     stamp = time.time_ns()
-    answer(connection, b"".join(b"many{n=\"%d\"} 1\n" % (stamp + i) for i in range(20000)))
+    answer(connection, b"".join(b'many{n="%d"} 1\n' % (stamp + i) for i in range(20000)))
 
 
-HOSTILE = {"huge": huge, "bomb": bomb, "zstd_bomb": zstd_bomb, "endless_head": endless_head, "drip": drip, "circle": circle}
+HOSTILE = {
+    "huge": huge,
+    "bomb": bomb,
+    "zstd_bomb": zstd_bomb,
+    "endless_head": endless_head,
+    "drip": drip,
+    "circle": circle,
+}
 
 
 def job(name, targets, more=""):
@@ -127,8 +144,14 @@ def job(name, targets, more=""):
 
 
 def value(server, query, at=None):
-    answer_ = get_json(server.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, **({"time": at} if at else {})}))
-    return {r["metric"].get("job", "") + r["metric"].get("instance", ""): float(r["value"][1]) for r in answer_["data"]["result"]}
+    answer_ = get_json(
+        server.port,
+        "/api/v1/query?" + urllib.parse.urlencode({"query": query, **({"time": at} if at else {})}),
+    )
+    return {
+        r["metric"].get("job", "") + r["metric"].get("instance", ""): float(r["value"][1])
+        for r in answer_["data"]["result"]
+    }
 
 
 def resident(server):
@@ -142,21 +165,38 @@ def test_hostile_targets_harm_nobody():
     for name in HOSTILE:
         limit = "body_size_limit: 1MB\n  " if name.endswith("bomb") else ""
         jobs += job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  {limit}")
-    jobs += job("many", [f"127.0.0.1:{exporter.port}"], "metrics_path: /many\n  sample_limit: 1000\n  ")
+    jobs += job(
+        "many", [f"127.0.0.1:{exporter.port}"], "metrics_path: /many\n  sample_limit: 1000\n  "
+    )
     server = Server(CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch()])
-    wait_for("all were asked", lambda: {n for _, n in exporter.asked} >= {"good", "many", *HOSTILE}, 20)
+    wait_for(
+        "all were asked", lambda: {n for _, n in exporter.asked} >= {"good", "many", *HOSTILE}, 20
+    )
     begin = time.time()
     time.sleep(6)
     times = [t for t, name in exporter.asked if name == "good" and t > begin]
     gaps = [b - a for a, b in zip(times, times[1:])]
-    assert len(times) >= 5 and max(gaps) < 2, gaps  # no turn is lost; under the sanitizer a huge page of the same thread makes one late
+    assert len(times) >= 5 and max(gaps) < 2, (
+        gaps
+    )  # no turn is lost; under the sanitizer a huge page of the same thread makes one late
     up = value(server, "up")
     assert up.pop(f"good127.0.0.1:{exporter.port}") == 1, up
     assert not any(up.values()) and len(up) == len(HOSTILE) + 1, up
-    errors = {t["scrapePool"]: t["lastError"] for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]}
-    assert errors["bomb"] == errors["zstd_bomb"] == "body size limit exceeded" and errors["many"] == "sample limit exceeded", errors
-    assert errors["circle"].endswith(("stopped after 10 redirects", "deadline exceeded")) and "deadline" in errors["drip"], errors
-    assert resident(server) < 1500, resident(server)  # the sanitizer keeps what was freed for a while
+    errors = {
+        t["scrapePool"]: t["lastError"]
+        for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]
+    }
+    assert (
+        errors["bomb"] == errors["zstd_bomb"] == "body size limit exceeded"
+        and errors["many"] == "sample limit exceeded"
+    ), errors
+    assert (
+        errors["circle"].endswith(("stopped after 10 redirects", "deadline exceeded"))
+        and "deadline" in errors["drip"]
+    ), errors
+    assert resident(server) < 1500, resident(
+        server
+    )  # the sanitizer keeps what was freed for a while
     exporter.socket.close()
 
 
@@ -164,20 +204,43 @@ def test_long_pages_are_unpacked_and_endless_ones_not_begun():
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
         return lambda c: answer(c, body, b"Content-Encoding: gzip\r\n")
-    pages = {"gzip": gzipped(b"#" * (3 << 20) + b"\na 1\n"), "lines": gzipped(b"a 3\n" + b"\n" * 4_000_000),
-             "zstd": lambda c: answer(c, ZSTD_HEAD + b"\x02\x00\x10#" * 24 + b"\x29\x00\x00\na 2\n", b"Content-Encoding: zstd\r\n")}
+
+    pages = {
+        "gzip": gzipped(b"#" * (3 << 20) + b"\na 1\n"),
+        "lines": gzipped(b"a 3\n" + b"\n" * 4_000_000),
+        "zstd": lambda c: answer(
+            c,
+            ZSTD_HEAD + b"\x02\x00\x10#" * 24 + b"\x29\x00\x00\na 2\n",
+            b"Content-Encoding: zstd\r\n",
+        ),
+    }
     exporter = Exporter(pages)
-    server = Server(CONFIG % "".join(job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  ") for name in pages),
-                    extra=["--storage.tsdb.path=" + scratch()])
-    wait_for("the limit", lambda: samples(server.port)["prometheus_target_scrapes_exceeded_sample_limit_total"], 60)
+    server = Server(
+        CONFIG
+        % "".join(
+            job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  ")
+            for name in pages
+        ),
+        extra=["--storage.tsdb.path=" + scratch()],
+    )
+    wait_for(
+        "the limit",
+        lambda: samples(server.port)["prometheus_target_scrapes_exceeded_sample_limit_total"],
+        60,
+    )
     wait_for("the others", lambda: value(server, "sum by (job) (a)") == {"gzip": 1, "zstd": 2}, 60)
     exporter.socket.close()
 
 
 def test_dead_targets_delay_nobody():
     exporter = Exporter({"metrics": good})
-    silent = socket.create_server(("127.0.0.1", 0), backlog=1024)  # takes connections, and nothing else
-    dead = [f"127.0.0.{i % 250 + 1}:{silent.getsockname()[1] if i % 250 == 0 else free_port()}" for i in range(200)]
+    silent = socket.create_server(
+        ("127.0.0.1", 0), backlog=1024
+    )  # takes connections, and nothing else
+    dead = [
+        f"127.0.0.{i % 250 + 1}:{silent.getsockname()[1] if i % 250 == 0 else free_port()}"
+        for i in range(200)
+    ]
     alive = [f"127.0.0.1:{exporter.port}"]
     config = CONFIG % (job("dead", dead) + job("alive", alive))
     server = Server(config, extra=["--storage.tsdb.path=" + scratch()])
@@ -186,7 +249,9 @@ def test_dead_targets_delay_nobody():
     time.sleep(4)
     times = [t for t, _ in exporter.asked if t > begin]
     assert len(times) >= 3 and max(b - a for a, b in zip(times, times[1:])) < 1.5, times
-    assert get_json(server.port, "/api/v1/query?query=sum(up)")["data"]["result"][0]["value"][1] == "1"
+    assert (
+        get_json(server.port, "/api/v1/query?query=sum(up)")["data"]["result"][0]["value"][1] == "1"
+    )
     silent.close()
     exporter.socket.close()
 
@@ -194,15 +259,26 @@ def test_dead_targets_delay_nobody():
 def test_a_silent_name_server_and_a_pipe_hold_up_nobody():
     if run(["unshare", "--mount", "true"])[0] != 0:
         pytest.skip("no mount namespace")
-    exporter, folder, address = Exporter({"metrics": good}), scratch(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    exporter, folder, address = (
+        Exporter({"metrics": good}),
+        scratch(),
+        f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
+    )
     with open(f"{folder}/resolv.conf", "w", encoding="ascii") as f:
         f.write(f"nameserver {address}\noptions timeout:30 attempts:5\n")
     os.mkfifo(f"{folder}/pipe.json")
-    jobs = job("dead", [f"n{i}.test:80" for i in range(16)], f"file_sd_configs: [{{files: ['{folder}/*.json']}}]\n  ")
+    jobs = job(
+        "dead",
+        [f"n{i}.test:80" for i in range(16)],
+        f"file_sd_configs: [{{files: ['{folder}/*.json']}}]\n  ",
+    )
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((address, 53))
-        Server(CONFIG % (jobs + job("alive", [f"127.0.0.1:{exporter.port}"])), extra=["--storage.tsdb.path=" + scratch()],
-               preexec=lambda: (own_mounts(), bind(f"{folder}/resolv.conf", "/etc/resolv.conf")))
+        Server(
+            CONFIG % (jobs + job("alive", [f"127.0.0.1:{exporter.port}"])),
+            extra=["--storage.tsdb.path=" + scratch()],
+            preexec=lambda: (own_mounts(), bind(f"{folder}/resolv.conf", "/etc/resolv.conf")),
+        )
         wait_for("it is asked after the others' time ran out", lambda: len(exporter.asked) > 4, 60)
     exporter.socket.close()
 
@@ -213,8 +289,14 @@ PAGING = "route: {receiver: r, group_by: [alertname], group_wait: 0s}\nreceivers
 
 def with_few_files(jobs, preexec=lambda: None):
     sink = Sink()
-    server = Server(PAGING % sink.url + CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle"],
-                    preexec=lambda: (preexec(), resource.setrlimit(resource.RLIMIT_NOFILE, (FEW_FILES, FEW_FILES))))
+    server = Server(
+        PAGING % sink.url + CONFIG % jobs,
+        extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle"],
+        preexec=lambda: (
+            preexec(),
+            resource.setrlimit(resource.RLIMIT_NOFILE, (FEW_FILES, FEW_FILES)),
+        ),
+    )
     return server, sink
 
 
@@ -226,70 +308,135 @@ def pages_though_scrapes_give_way(exporter, server, sink):
     def gave_way():
         if len(os.listdir(f"/proc/{server.pid}/fd")) > FEW_FILES * 7 // 8:
             raise RuntimeError("the descriptors are used up")
-        return any("kept for alerts and notifications" in t["lastError"] for t in targets_of(server, "dead"))
+        return any(
+            "kept for alerts and notifications" in t["lastError"]
+            for t in targets_of(server, "dead")
+        )
+
     wait_for("a scrape finds no place", gave_way, 30, 0.1)
     post_alerts(server.port, alert("Page"))
     wait_for("the page", lambda: sink.calls)
     assert call(server.port, "POST", "/-/reload")[0] == 200
-    wait_for("the sound target is asked turn after turn", lambda: gave_way() and len(exporter.asked) > 3, 30, 0.1)
-    wait_for("it is up", lambda: [t["health"] for t in targets_of(server, "alive")] == ["up"], 30, 0.1)
-    assert server.output().count("Descriptors run short") == 1 and "Notify attempt failed" not in server.output(), server.output()
+    wait_for(
+        "the sound target is asked turn after turn",
+        lambda: gave_way() and len(exporter.asked) > 3,
+        30,
+        0.1,
+    )
+    wait_for(
+        "it is up", lambda: [t["health"] for t in targets_of(server, "alive")] == ["up"], 30, 0.1
+    )
+    assert (
+        server.output().count("Descriptors run short") == 1
+        and "Notify attempt failed" not in server.output()
+    ), server.output()
 
 
 def test_hanging_targets_leave_descriptors_to_paging():
     """The sound one hangs, too, when it is first asked: it has to get in again."""
     exporter = Exporter({"metrics": lambda c: good(c) if len(exporter.asked) > 1 else c.recv(1)})
     with socket.create_server(("127.0.0.1", 0), backlog=4096) as silent:
-        dead = [{"targets": [f"127.0.0.1:{silent.getsockname()[1]}"], "labels": {"n": str(n)}} for n in range(500)]
-        jobs = f"- {{job_name: dead, static_configs: {json.dumps(dead)}}}\n" + job("alive", [f"127.0.0.1:{exporter.port}"])
+        dead = [
+            {"targets": [f"127.0.0.1:{silent.getsockname()[1]}"], "labels": {"n": str(n)}}
+            for n in range(500)
+        ]
+        jobs = f"- {{job_name: dead, static_configs: {json.dumps(dead)}}}\n" + job(
+            "alive", [f"127.0.0.1:{exporter.port}"]
+        )
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
 def test_names_without_an_answer_leave_descriptors_to_paging():
     need_own_mounts()
-    exporter, address = Exporter({"metrics": good}), f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
-    resolv = write(scratch() + "/resolv.conf", f"nameserver {address}\noptions timeout:3 attempts:1\n")
-    jobs = job("dead", [f"n{i}.test:80" for i in range(150)]) + job("alive", [f"localhost:{exporter.port}"])
+    exporter, address = (
+        Exporter({"metrics": good}),
+        f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
+    )
+    resolv = write(
+        scratch() + "/resolv.conf", f"nameserver {address}\noptions timeout:3 attempts:1\n"
+    )
+    jobs = job("dead", [f"n{i}.test:80" for i in range(150)]) + job(
+        "alive", [f"localhost:{exporter.port}"]
+    )
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((address, 53))
-        pages_though_scrapes_give_way(exporter, *with_few_files(jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))))
+        pages_though_scrapes_give_way(
+            exporter,
+            *with_few_files(jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))),
+        )
 
 
 def test_more_sound_targets_than_descriptors_are_all_up():
     exporter = Exporter({"metrics": good})
-    groups = [{"targets": [f"127.0.0.1:{exporter.port}"], "labels": {"n": str(n)}} for n in range(FEW_FILES)]
-    server, _ = with_few_files(f"- {{job_name: j, scrape_interval: 3s, scrape_timeout: 3s, static_configs: {json.dumps(groups)}}}")
-    wait_for("all are up", lambda: [t["health"] for t in targets_of(server, "j")] == ["up"] * len(groups), 30, 0.5)
+    groups = [
+        {"targets": [f"127.0.0.1:{exporter.port}"], "labels": {"n": str(n)}}
+        for n in range(FEW_FILES)
+    ]
+    server, _ = with_few_files(
+        f"- {{job_name: j, scrape_interval: 3s, scrape_timeout: 3s, static_configs: {json.dumps(groups)}}}"
+    )
+    wait_for(
+        "all are up",
+        lambda: [t["health"] for t in targets_of(server, "j")] == ["up"] * len(groups),
+        30,
+        0.5,
+    )
 
 
 def test_name_servers_are_tried_in_turn_however_they_are_written():
     """The first is no address. The second is IPv4 written as IPv6, cuts its answer short, and hangs up on TCP. The third answers."""
     need_own_mounts()
     address = f"127.54.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
-    resolv = write(scratch() + "/resolv.conf", f"nameserver nowhere\nnameserver ::ffff:{address}\nnameserver {address}\n")
+    resolv = write(
+        scratch() + "/resolv.conf",
+        f"nameserver nowhere\nnameserver ::ffff:{address}\nnameserver {address}\n",
+    )
     with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((address, 53)) as tcp:
         udp.bind((address, 53))
         udp.settimeout(15)
         tcp.settimeout(15)
-        server = Server(CONFIG % "- {job_name: j, dns_sd_configs: [{names: [n.test.], type: A, port: 1}]}",
-                        extra=["--storage.tsdb.path=" + scratch()], preexec=lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf")))
+        server = Server(
+            CONFIG % "- {job_name: j, dns_sd_configs: [{names: [n.test.], type: A, port: 1}]}",
+            extra=["--storage.tsdb.path=" + scratch()],
+            preexec=lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf")),
+        )
         question, peer = udp.recvfrom(512)
         udp.sendto(bytes([question[0] ^ 1]) + question[1:], peer)  # forged
         udp.sendto(question[:2] + b"\x83\x80" + question[4:], peer)
         for answers in False, True:
             with tcp.accept()[0] as connection:
                 question = connection.recv(512)[2:]
-                reply = question[:2] + bytes.fromhex("8180 0001 0001 0000 0000") + question[12:] + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
+                reply = (
+                    question[:2]
+                    + bytes.fromhex("8180 0001 0001 0000 0000")
+                    + question[12:]
+                    + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
+                )
                 connection.sendall(bytes([0, len(reply)]) + (reply if answers else reply[:-1]))
     wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
-    assert server.stop() == 0 and "nowhere:53 is no address" in server.output() and "EOF" in server.output(), server.output()
+    assert (
+        server.stop() == 0
+        and "nowhere:53 is no address" in server.output()
+        and "EOF" in server.output()
+    ), server.output()
 
 
 def test_a_target_that_explodes_loses_only_its_new_series():
-    exporter = Exporter({"metrics": lambda c: answer(c, b"a 1\nb 1\n" + b"".join(
-        b"c{n=\"%d\"} 1\n" % n for n in (range(1000) if len(exporter.asked) > 2 else ())))})
-    server = Server(CONFIG % job("j", [f"127.0.0.1:{exporter.port}"], "series_limit: 10\n  "),
-                    extra=["--storage.tsdb.path=" + scratch()])
+    exporter = Exporter(
+        {
+            "metrics": lambda c: answer(
+                c,
+                b"a 1\nb 1\n"
+                + b"".join(
+                    b'c{n="%d"} 1\n' % n for n in (range(1000) if len(exporter.asked) > 2 else ())
+                ),
+            )
+        }
+    )
+    server = Server(
+        CONFIG % job("j", [f"127.0.0.1:{exporter.port}"], "series_limit: 10\n  "),
+        extra=["--storage.tsdb.path=" + scratch()],
+    )
     wait_for("it exploded", lambda: len(exporter.asked) > 4, 20)
     assert sum(value(server, 'count({job="j",__name__=~"a|b|c"})').values()) == 10
     assert value(server, "a") and value(server, "b") and set(value(server, "up").values()) == {1.0}
@@ -300,31 +447,47 @@ def test_a_target_that_explodes_loses_only_its_new_series():
 
 def test_failures_are_written_to_their_file():
     folder = scratch()
-    config = CONFIG % job("dead", [f"127.0.0.1:{free_port()}"], "scrape_failure_log_file: failed.log\n  ")
+    config = CONFIG % job(
+        "dead", [f"127.0.0.1:{free_port()}"], "scrape_failure_log_file: failed.log\n  "
+    )
     server = Server(config, extra=["--storage.tsdb.path=" + folder])
     path = os.path.join(server.folder, "failed.log")
     wait_for("a line", lambda: os.path.exists(path) and os.path.getsize(path) > 0, 20)
     with open(path, encoding="utf-8") as f:
         line = json.loads(f.readline())
-    assert line["job_name"] == "dead" and line["level"] == "ERROR" and "connection refused" in line["msg"], line
+    assert (
+        line["job_name"] == "dead"
+        and line["level"] == "ERROR"
+        and "connection refused" in line["msg"]
+    ), line
     assert line["target"].startswith("http://127.0.0.1:"), line
 
 
 def last(text):
     """The connection ends with it: over TLS without close_notify, as with Python's own servers."""
+
     def page(connection):
         connection.sendall(text)
         raise OSError
+
     return page
 
 
 def expect_errors(cases):
     """cases: (page, fields of the job, TLS of the exporter, host, how the target's last error ends; "": it is up)."""
-    jobs = [{"job_name": str(i), "scheme": "https" if tls else "http", **fields,
-             "static_configs": [{"targets": [f"{host}:{Exporter({'metrics': page}, tls).port}"]}]}
-            for i, (page, fields, tls, host, _) in enumerate(cases)]
-    server = Server(json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": jobs}),
-                    extra=["--storage.tsdb.path=" + scratch()])
+    jobs = [
+        {
+            "job_name": str(i),
+            "scheme": "https" if tls else "http",
+            **fields,
+            "static_configs": [{"targets": [f"{host}:{Exporter({'metrics': page}, tls).port}"]}],
+        }
+        for i, (page, fields, tls, host, _) in enumerate(cases)
+    ]
+    server = Server(
+        json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": jobs}),
+        extra=["--storage.tsdb.path=" + scratch()],
+    )
     said = {}
 
     def all_have_spoken():
@@ -332,8 +495,13 @@ def expect_errors(cases):
             if t["health"] != "unknown" and "deadline" not in t["lastError"]:
                 said[int(t["scrapePool"])] = t["lastError"]
         return len(said) == len(cases)
+
     wait_for("every target", all_have_spoken, 60)
-    wrong = {i: said[i] for i, case in enumerate(cases) if not said[i].endswith(case[-1]) or bool(said[i]) != bool(case[-1])}
+    wrong = {
+        i: said[i]
+        for i, case in enumerate(cases)
+        if not said[i].endswith(case[-1]) or bool(said[i]) != bool(case[-1])
+    }
     assert not wrong, wrong
 
 
@@ -346,23 +514,50 @@ def test_certificates_are_judged_as_by_go():
 
     def case(tls, error="", **config):
         return good, {"tls_config": {"ca": text_of(ca.crt), **config}}, tls, "127.0.0.1", error
-    expect_errors([
-        case(server_tls(cannot_sign)),
-        case(server_tls(plain, client_ca=ca.crt), cert_file=cannot_sign[0], key_file=cannot_sign[1]),
-        case(server_tls(plain), ca=broken + text_of(ca.crt) + broken),
-        case(wild, server_name="Node.monitoring"),
-        case(wild, server_name="*.monitoring"),
-        case(wild, server_name="no name", insecure_skip_verify=True),
-        case(wild, "certificate is valid for *.monitoring, not a.b.monitoring", server_name="a.b.monitoring"),
-        case(wild, "certificate is valid for *.monitoring, not monitoring", server_name="monitoring"),
-        case(wild, "cannot validate certificate for 127.0.0.1 because it doesn't contain any IP SANs"),
-        case(server_tls(plain), "certificate is valid for 127.0.0.1, not ::1", server_name="::1"),
-        case(unnamed, "certificate relies on legacy Common Name field, use SANs instead", server_name="localhost"),
-    ])
+
+    expect_errors(
+        [
+            case(server_tls(cannot_sign)),
+            case(
+                server_tls(plain, client_ca=ca.crt),
+                cert_file=cannot_sign[0],
+                key_file=cannot_sign[1],
+            ),
+            case(server_tls(plain), ca=broken + text_of(ca.crt) + broken),
+            case(wild, server_name="Node.monitoring"),
+            case(wild, server_name="*.monitoring"),
+            case(wild, server_name="no name", insecure_skip_verify=True),
+            case(
+                wild,
+                "certificate is valid for *.monitoring, not a.b.monitoring",
+                server_name="a.b.monitoring",
+            ),
+            case(
+                wild,
+                "certificate is valid for *.monitoring, not monitoring",
+                server_name="monitoring",
+            ),
+            case(
+                wild,
+                "cannot validate certificate for 127.0.0.1 because it doesn't contain any IP SANs",
+            ),
+            case(
+                server_tls(plain), "certificate is valid for 127.0.0.1, not ::1", server_name="::1"
+            ),
+            case(
+                unnamed,
+                "certificate relies on legacy Common Name field, use SANs instead",
+                server_name="localhost",
+            ),
+        ]
+    )
 
 
 def test_answers_are_taken_and_told_as_by_go():
-    tls, unchecked = server_tls(Authority("exporters").issue("plain")), {"tls_config": {"insecure_skip_verify": True}}
+    tls, unchecked = (
+        server_tls(Authority("exporters").issue("plain")),
+        {"tls_config": {"insecure_skip_verify": True}},
+    )
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n"
     answers = [
         (head + b"\r\na 1\n", ""),
@@ -370,7 +565,10 @@ def test_answers_are_taken_and_told_as_by_go():
         (head + b"Transfer-Encoding: chunked\r\n\r\n4\r\na 1\n\r\n", "unexpected EOF"),
         (b"HTTP/1.1 200 OK\r\nContent-Type:\r\n text/plain\r\n\r\na 1\n", ""),
         (b"HTTP/1.1 404 \r\nContent-Length: 0\r\n\r\n", "server returned HTTP status 404 "),
-        (b"HTTP/1.1 503 Still loading\r\nContent-Length: 0\r\n\r\n", "server returned HTTP status 503 Still loading"),
+        (
+            b"HTTP/1.1 503 Still loading\r\nContent-Length: 0\r\n\r\n",
+            "server returned HTTP status 503 Still loading",
+        ),
     ]
     ways = [({}, None, "127.0.0.1"), ({}, None, "localhost"), (unchecked, tls, "127.0.0.1")]
     expect_errors([(last(text), *way, error) for text, error in answers for way in ways])
@@ -379,15 +577,26 @@ def test_answers_are_taken_and_told_as_by_go():
 def test_a_replica_marks_what_ended_while_it_was_away():
     body = [b"stays 1\ngoes 1\n"]
     exporter = Exporter({"metrics": lambda connection: answer(connection, body[0])})
-    config = CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
+    config = (
+        CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
+    )
     config += "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
     def start(folder, *peers):
-        return Server(config, storage=folder, cluster=f"127.0.0.1:{free_port()}",
-                      extra=[f"--storage.tsdb.path={folder}/tsdb", "--cluster.settle-timeout=0s", *peers])
+        return Server(
+            config,
+            storage=folder,
+            cluster=f"127.0.0.1:{free_port()}",
+            extra=[f"--storage.tsdb.path={folder}/tsdb", "--cluster.settle-timeout=0s", *peers],
+        )
 
     def has(server, query):
-        return bool(json.loads(call(server.port, "GET", "/api/v1/query?query=" + urllib.parse.quote(query))[2])["data"]["result"])
+        return bool(
+            json.loads(
+                call(server.port, "GET", "/api/v1/query?query=" + urllib.parse.quote(query))[2]
+            )["data"]["result"]
+        )
+
     ways = [(scratch(), "--cluster.peer=127.0.0.1:1"), (scratch(),)]
     for server in [start(*way) for way in ways]:
         wait_for("the first page is stored", lambda: has(server, "goes"), 20)
@@ -395,6 +604,10 @@ def test_a_replica_marks_what_ended_while_it_was_away():
     body[0] = b"stays 2\n"
     replica, single = servers = [start(*way) for way in ways]
     for server in servers:
-        wait_for("a scrape after the first is stored", lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"), 20)
+        wait_for(
+            "a scrape after the first is stored",
+            lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"),
+            20,
+        )
     assert not has(replica, "goes") and has(replica, "stays")
     assert has(single, "goes")  # as in Prometheus

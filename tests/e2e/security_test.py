@@ -1,5 +1,6 @@
 """docs/security.md says who can do what at which port, and names a test for each claim: here are those that need real processes, and
 the one that finds a claim whose test is gone."""
+
 import base64
 import glob
 import re
@@ -18,7 +19,9 @@ from tsdb_lib import write_request
 pytestmark = pytest.mark.release
 
 QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
-SECRET = "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
+SECRET = (
+    "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
+)
 OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # of something else
 ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:secret").decode()}
 
@@ -40,8 +43,17 @@ def key_file():
 class Member(Server):
     def __init__(self, *others, extra=(), web=None, config=QUIET):
         self.mesh, self.headers = free_port(), ADMIN if web else {}
-        flags = ["--cluster.settle-timeout=1s", *[f"--cluster.peer=127.0.0.1:{o.mesh}" for o in others], *extra]
-        super().__init__(config, cluster=f"127.0.0.1:{self.mesh}", extra=flags + ([f"--web.config.file={web}"] if web else []), wait=False)
+        flags = [
+            "--cluster.settle-timeout=1s",
+            *[f"--cluster.peer=127.0.0.1:{o.mesh}" for o in others],
+            *extra,
+        ]
+        super().__init__(
+            config,
+            cluster=f"127.0.0.1:{self.mesh}",
+            extra=flags + ([f"--web.config.file={web}"] if web else []),
+            wait=False,
+        )
         wait_for("ready", lambda: self.ask("GET", "/-/ready")[0] == 200)
 
     def ask(self, method, path, body=None):
@@ -50,7 +62,11 @@ class Member(Server):
 
     def names(self, what="alerts"):
         found = json.loads(self.ask("GET", "/api/v2/" + what)[1])
-        return {a["labels"]["alertname"] for a in found} if what == "alerts" else {s["comment"] for s in found}
+        return (
+            {a["labels"]["alertname"] for a in found}
+            if what == "alerts"
+            else {s["comment"] for s in found}
+        )
 
     def members(self):
         return len(json.loads(self.ask("GET", "/api/v2/status")[1])["cluster"]["peers"])
@@ -66,7 +82,9 @@ def exchange(a, b):
     a.tell("FromA")
     b.tell("FromB")
     for member in (a, b):
-        wait_for("silences cross", lambda member=member: {"FromA", "FromB"} <= member.names("silences"))
+        wait_for(
+            "silences cross", lambda member=member: {"FromA", "FromB"} <= member.names("silences")
+        )
 
 
 def test_a_password_on_the_web_port_closes_the_mesh_for_alerts():
@@ -112,11 +130,26 @@ def test_thousands_of_connects_silence_nobody():
             c.setblocking(False)
             c.connect_ex(("127.0.0.1", server.port))
             held.append(c)
-        wait_for("healthy while they are there", lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200, 5)
+        wait_for(
+            "healthy while they are there",
+            lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200,
+            5,
+        )
         for c in held:
             c.close()
-        wait_for("healthy after them", lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200, 5)
-    wait_for("they are counted", lambda: b"\ntocsin_http_server_connections_displaced_total " in call(server.port, "GET", "/metrics")[2], 5)
+        wait_for(
+            "healthy after them",
+            lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200,
+            5,
+        )
+    wait_for(
+        "they are counted",
+        lambda: (
+            b"\ntocsin_http_server_connections_displaced_total "
+            in call(server.port, "GET", "/metrics")[2]
+        ),
+        5,
+    )
     assert server.stop() == 0
 
 
@@ -130,13 +163,19 @@ def test_a_changed_password_counts_whatever_the_file_s_time_says():
     with open(web, "w", encoding="utf-8") as f:
         f.write(text.replace(OTHER, SECRET))
     os.utime(web, ns=(before.st_atime_ns, before.st_mtime_ns))
-    wait_for("the new one counts", lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 200, 5)
+    wait_for(
+        "the new one counts",
+        lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 200,
+        5,
+    )
 
 
 def test_a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
     sink = Sink()
-    config = ("route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 100ms}\n"
-              f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n")
+    config = (
+        "route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 100ms}\n"
+        f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n"
+    )
     server = Server(config)
     post_alerts(server.port, alert("\x7f" * 1100000))  # four bytes each in the key of the group
     wait_for("it is told", sink.bodies, 60)
@@ -149,18 +188,28 @@ def test_a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
 def test_the_expressions_of_a_request_are_bounded_together():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     one = 'a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"'
-    for path, name, values in [("/api/v2/alerts", "filter", lambda n: [one] * n),
-                               ("/api/v1/query", "query", lambda n: [" + ".join([f"m{{{one}}}"] * n)]),
-                               ("/api/v1/series", "match[]", lambda n: [f"m{{{one}}}"] * n),
-                               ("/federate", "match[]", lambda n: [f"m{{{one}}}"] * n)]:
+    for path, name, values in [
+        ("/api/v2/alerts", "filter", lambda n: [one] * n),
+        ("/api/v1/query", "query", lambda n: [" + ".join([f"m{{{one}}}"] * n)]),
+        ("/api/v1/series", "match[]", lambda n: [f"m{{{one}}}"] * n),
+        ("/federate", "match[]", lambda n: [f"m{{{one}}}"] * n),
+    ]:
         for n, status in (1, 200), (4, 400):
-            assert call(server.port, "GET", path + "?" + urllib.parse.urlencode({name: values(n)}, True))[0] == status, (path, n)
+            assert (
+                call(
+                    server.port, "GET", path + "?" + urllib.parse.urlencode({name: values(n)}, True)
+                )[0]
+                == status
+            ), (path, n)
 
 
 def test_the_password_of_a_remote_is_not_in_warnings():
     sink = Sink(answer=lambda *_: 400)
-    server = Server(QUIET + f"remote_read: [{{url: '{sink.url.replace('//', '//u:hidden@')}', read_recent: true}}]\n",
-                    extra=["--storage.tsdb.path=" + scratch()])
+    server = Server(
+        QUIET
+        + f"remote_read: [{{url: '{sink.url.replace('//', '//u:hidden@')}', read_recent: true}}]\n",
+        extra=["--storage.tsdb.path=" + scratch()],
+    )
     warnings = get_json(server.port, "/api/v1/query?query=up")["warnings"]
     assert "u:xxxxx@" in warnings[0] and "hidden" not in warnings[0], warnings
 
@@ -168,8 +217,12 @@ def test_the_password_of_a_remote_is_not_in_warnings():
 def test_passwords_in_urls_are_not_shown():
     sink = Sink(answer=lambda *_: 200)
     url = sink.url.replace("//", "//u:hidden@")
-    server = Server(QUIET + f"global: {{pagerduty_url: '{url}'}}\nscrape_configs: [{{job_name: j, http_sd_configs: [{{url: '{url}'}}], "
-                    f"kuma_sd_configs: [{{server: '{url}'}}]}}]\n", extra=["--storage.tsdb.path=" + scratch()])
+    server = Server(
+        QUIET
+        + f"global: {{pagerduty_url: '{url}'}}\nscrape_configs: [{{job_name: j, http_sd_configs: [{{url: '{url}'}}], "
+        f"kuma_sd_configs: [{{server: '{url}'}}]}}]\n",
+        extra=["--storage.tsdb.path=" + scratch()],
+    )
     for path in "/api/v2/status", "/api/v1/status/config":
         shown = call(server.port, "GET", path)[2]
         assert b"//u:xxxxx@127.0.0.1:" in shown and b"hidden" not in shown, shown
@@ -181,16 +234,28 @@ def test_a_refusal_that_quotes_a_secret_url_does_not_show_it():
     class Quoting(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))
-            self.wfile.write(f"HTTP/1.0 {'404 Not Found' if '?' in self.path else '200 OK'}\r\n\r\nCannot POST {self.path}.".encode())
+            self.wfile.write(
+                f"HTTP/1.0 {'404 Not Found' if '?' in self.path else '200 OK'}\r\n\r\nCannot POST {self.path}.".encode()
+            )
 
     far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
     threading.Thread(target=far.serve_forever, daemon=True).start()
-    server = Server("route: {receiver: r, group_wait: 0s}\n"
-                    f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{far.server_port}/hidden?key=hidden'}}],\n"
-                    f"  slack_configs: [{{api_url: 'http://127.0.0.1:{far.server_port}/hidden%20too'}}]}}]")
+    server = Server(
+        "route: {receiver: r, group_wait: 0s}\n"
+        f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{far.server_port}/hidden?key=hidden'}}],\n"
+        f"  slack_configs: [{{api_url: 'http://127.0.0.1:{far.server_port}/hidden%20too'}}]}}]"
+    )
     post_alerts(server.port, alert("A"))
-    wait_for("the refusal", lambda: all(f"Cannot POST {x}." in server.output() for x in ("xxxxxxx?xxxxxxxxxx", "x" * 13)))
-    assert "hidden" not in server.output() and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
+    wait_for(
+        "the refusal",
+        lambda: all(
+            f"Cannot POST {x}." in server.output() for x in ("xxxxxxx?xxxxxxxxxx", "x" * 13)
+        ),
+    )
+    assert (
+        "hidden" not in server.output()
+        and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
+    )
 
 
 def test_a_refusal_that_quotes_credentials_does_not_show_them():
@@ -203,46 +268,89 @@ def test_a_refusal_that_quotes_credentials_does_not_show_them():
             sent.extend(auth.split()[1:])
             plain = base64.b64decode(auth[6:]).decode() if auth.startswith("Basic ") else ""
             text = f"{self.headers['X-Case']} refused: {auth} {plain} {self.headers['X-Key']} {self.headers['X-Auth-Token']} {self.headers['X-User-Id']} {body[:80]}"
-            self.wfile.write(f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode())
+            self.wfile.write(
+                f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode()
+            )
 
     far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
     threading.Thread(target=far.serve_forever, daemon=True).start()
     url, file = f"http://127.0.0.1:{far.server_port}/", os.path.join(scratch(), "key")
     with open(file, "w") as f:
         f.write("hidden-in-a-file\n")
-    cases = {"in_url": ("webhook", {"url": url.replace("//", "//u:hidden-1@")}, {}),
-             "basic": ("webhook", {"url": url}, {"basic_auth": {"username": "u", "password": "hidden-2"}}),
-             "bearer": ("webhook", {"url": url}, {"authorization": {"credentials": "hidden 3 and more"}}),
-             "header": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"secrets": ["hidden-4"]}}}),
-             "file": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"files": [file]}}}),
-             "genie": ("opsgenie", {"api_url": url, "api_key": "hidden-5"}, {}),
-             "duty": ("pagerduty", {"url": url, "routing_key": "hidden-6"}, {}),
-             "rocket": ("rocketchat", {"api_url": url, "token": "hidden-7", "token_id": "hidden-9"}, {}),
-             "None": ("webhook", {"url": url}, {"oauth2": {"client_id": "u", "client_secret": "hidden/8", "token_url": url}})}
+    cases = {
+        "in_url": ("webhook", {"url": url.replace("//", "//u:hidden-1@")}, {}),
+        "basic": (
+            "webhook",
+            {"url": url},
+            {"basic_auth": {"username": "u", "password": "hidden-2"}},
+        ),
+        "bearer": (
+            "webhook",
+            {"url": url},
+            {"authorization": {"credentials": "hidden 3 and more"}},
+        ),
+        "header": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"secrets": ["hidden-4"]}}}),
+        "file": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"files": [file]}}}),
+        "genie": ("opsgenie", {"api_url": url, "api_key": "hidden-5"}, {}),
+        "duty": ("pagerduty", {"url": url, "routing_key": "hidden-6"}, {}),
+        "rocket": ("rocketchat", {"api_url": url, "token": "hidden-7", "token_id": "hidden-9"}, {}),
+        "None": (
+            "webhook",
+            {"url": url},
+            {"oauth2": {"client_id": "u", "client_secret": "hidden/8", "token_url": url}},
+        ),
+    }
     receivers = []
     for name, (kind, config, how) in cases.items():
-        how.setdefault("http_headers", {})["X-Case"] = {"values": [name]}  # not in the request for a token
+        how.setdefault("http_headers", {})["X-Case"] = {
+            "values": [name]
+        }  # not in the request for a token
         receivers.append({"name": name, kind + "_configs": [{**config, "http_config": how}]})
     routes = [{"receiver": name, "continue": True} for name in cases]
-    server = Server(json.dumps({"route": {"receiver": "basic", "group_wait": "0s", "routes": routes}, "receivers": receivers}))
+    server = Server(
+        json.dumps(
+            {
+                "route": {"receiver": "basic", "group_wait": "0s", "routes": routes},
+                "receivers": receivers,
+            }
+        )
+    )
     post_alerts(server.port, alert("A"))
     wait_for("the refusals", lambda: all(f"{name} refused" in server.output() for name in cases))
-    shown = server.output() + "".join(call(server.port, "GET", "/api/v2/tocsin/" + p)[2].decode() for p in ("events", "why?filter=alertname=A"))
-    assert not [secret for secret in ["hidden"] + [s for s in sent if len(s) > 6] if secret in shown], shown
+    shown = server.output() + "".join(
+        call(server.port, "GET", "/api/v2/tocsin/" + p)[2].decode()
+        for p in ("events", "why?filter=alertname=A")
+    )
+    assert not [
+        secret for secret in ["hidden"] + [s for s in sent if len(s) > 6] if secret in shown
+    ], shown
     assert "GenieKey xxxxxxxx " in shown
 
 
 def test_a_user_s_name_may_be_any_bytes():
     server = Server(QUIET, extra=["--web.user-header=X-User", "--web.user-header-from=127.0.0.1"])
-    assert call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[0] == 200
+    assert (
+        call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[
+            0
+        ]
+        == 200
+    )
     assert get_json(server.port, "/api/v2/silences")[0]["createdBy"] == "Ren\ufffd"
 
 
 def packed(**fields):
     """A map of msgpack, as memberlist has them."""
+
     def one(v):
-        return b"\xce" + v.to_bytes(4, "big") if isinstance(v, int) else b"\xda" + len(v).to_bytes(2, "big") + v
-    return bytes([0x80 | len(fields)]) + b"".join(one(k.encode()) + one(v) for k, v in fields.items())
+        return (
+            b"\xce" + v.to_bytes(4, "big")
+            if isinstance(v, int)
+            else b"\xda" + len(v).to_bytes(2, "big") + v
+        )
+
+    return bytes([0x80 | len(fields)]) + b"".join(
+        one(k.encode()) + one(v) for k, v in fields.items()
+    )
 
 
 def unpacked(packet):
@@ -250,8 +358,13 @@ def unpacked(packet):
     packet = packet[5:] if packet[0] == 12 else packet
     if packet[0] != 9:
         return packet
-    data = packet[packet.index(b"Buf") + 3:]
-    bits, width, table, out = int.from_bytes(data[3 if data[0] == 0xda else 1:], "little"), 9, [bytes([i % 256]) for i in range(258)], []
+    data = packet[packet.index(b"Buf") + 3 :]
+    bits, width, table, out = (
+        int.from_bytes(data[3 if data[0] == 0xDA else 1 :], "little"),
+        9,
+        [bytes([i % 256]) for i in range(258)],
+        [],
+    )
     while (code := bits & (1 << width) - 1) != 257:
         bits >>= width
         if code != 256:
@@ -262,14 +375,28 @@ def unpacked(packet):
 
 
 def test_rules_do_not_leave_by_a_mesh_without_a_secret():
-    a = Member(web=with_password(), extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()], config=QUIET + "scrape_configs: []\n")
+    a = Member(
+        web=with_password(),
+        extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
+        config=QUIET + "scrape_configs: []\n",
+    )
     with socket.socket(type=socket.SOCK_DGRAM) as stranger:
         stranger.bind(("127.0.0.1", 0))
         stranger.settimeout(15)
-        alive = packed(Incarnation=1, Node=b"s", Addr=b"\x7f\0\0\1", Port=stranger.getsockname()[1], Meta=b"tc\1", Vsn=bytes([1, 5, 2, 0, 0, 0]))
+        alive = packed(
+            Incarnation=1,
+            Node=b"s",
+            Addr=b"\x7f\0\0\1",
+            Port=stranger.getsockname()[1],
+            Meta=b"tc\1",
+            Vsn=bytes([1, 5, 2, 0, 0, 0]),
+        )
         stranger.sendto(b"\4" + alive, ("127.0.0.1", a.mesh))
         wait_for("the stranger is a member", lambda: a.members() == 2)
-        assert a.ask("POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}")[0] == 202
+        assert (
+            a.ask("POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}")[0]
+            == 202
+        )
         a.tell("Later")
         heard = b""
         while heard.count(b"Later") < 2:
@@ -280,16 +407,32 @@ def test_rules_do_not_leave_by_a_mesh_without_a_secret():
 def gossip_silences(to, values, kind=0):
     """One packet with a silence for each id in `values`."""
     now = int(time.time())
-    times = b"".join(field(number, field(1, now + later)) for number, later in ((3, -5), (4, 600), (5, -5)))
-    records = [field(1, field(1, name) + field(2, field(1, kind) + field(2, "a") + field(3, value)) + times + field(9, name)) + field(2, field(1, now + 900))
-               for name, value in values.items()]
+    times = b"".join(
+        field(number, field(1, now + later)) for number, later in ((3, -5), (4, 600), (5, -5))
+    )
+    records = [
+        field(
+            1,
+            field(1, name)
+            + field(2, field(1, kind) + field(2, "a") + field(3, value))
+            + times
+            + field(9, name),
+        )
+        + field(2, field(1, now + 900))
+        for name, value in values.items()
+    ]
     with socket.socket(type=socket.SOCK_DGRAM) as peer:
-        peer.sendto(b"\x08" + field(1, "sil") + field(2, b"".join(varint(len(r)) + r for r in records)), ("127.0.0.1", to.mesh))
+        peer.sendto(
+            b"\x08" + field(1, "sil") + field(2, b"".join(varint(len(r)) + r for r in records)),
+            ("127.0.0.1", to.mesh),
+        )
 
 
 def test_costly_silences_of_one_packet_are_merged_between_other_work():
     a = Member()
-    gossip_silences(a, {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)}, kind=1)
+    gossip_silences(
+        a, {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)}, kind=1
+    )
     assert len(wait_for("the first are there", lambda: a.names("silences"))) < 200
     a.kill()
 
@@ -299,38 +442,71 @@ def test_a_silence_of_a_peer_is_ended_whatever_its_id():
     wait_for("it is taken", lambda: a.names("silences"))
     assert a.ask("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
     assert json.loads(a.ask("GET", "/api/v2/silence/no%2Fuuid")[1])["status"]["state"] == "expired"
-    assert a.ask("DELETE", "/api/v2/silence/other")[0] == a.ask("GET", "/api/v2/silence/other")[0] == 422
+    assert (
+        a.ask("DELETE", "/api/v2/silence/other")[0]
+        == a.ask("GET", "/api/v2/silence/other")[0]
+        == 422
+    )
 
 
 def test_odd_alerts_of_rules_keep_no_others_from_peers():
     b = Member()
-    a = Member(b, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
-               config=QUIET + "alerting: {alert_relabel_configs: [{source_labels: [alertname], regex: Bare, target_label: alertname, replacement: ''}]}\n")
+    a = Member(
+        b,
+        extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
+        config=QUIET
+        + "alerting: {alert_relabel_configs: [{source_labels: [alertname], regex: Bare, target_label: alertname, replacement: ''}]}\n",
+    )
     wait_for("both are members", lambda: a.members() == b.members() == 2)
-    rules = [{"alert": name, "expr": "vector(1)", "annotations": {"a": text}} for name, text in (("Bare", ""), ("Cut", '{{ slice "n\u00e9" 0 2 }}'), ("Whole", ""))]
-    assert a.ask("POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0] == 202
+    rules = [
+        {"alert": name, "expr": "vector(1)", "annotations": {"a": text}}
+        for name, text in (("Bare", ""), ("Cut", '{{ slice "n\u00e9" 0 2 }}'), ("Whole", ""))
+    ]
+    assert (
+        a.ask("POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0]
+        == 202
+    )
     wait_for("they cross", lambda: b.names() == {"Cut", "Whole"})
     assert a.names() == {"Cut", "Whole"}
 
 
 def test_a_page_of_another_site_sets_no_rules():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()])
-    for path, headers, status in [("/config/v1/rules/n", {"Sec-Fetch-Site": "cross-site"}, 403), ("/api/v1/rules/n", {"Origin": "http://other"}, 403),
-                                  ("/config/v1/rules/n", {"Origin": "null"}, 403), ("/config/v1/rules/%ff", {}, 400),
-                                  ("/config/v1/rules/n", {"Origin": f"http://127.0.0.1:{server.port}"}, 202),
-                                  ("/config/v1/rules/n", {"Origin": "https://proxy", "Sec-Fetch-Site": "same-origin"}, 202)]:
-        got = call(server.port, "POST", path, "{name: g, rules: [{record: r, expr: up}]}", {"Content-Type": "text/plain", **headers})[0]
+    for path, headers, status in [
+        ("/config/v1/rules/n", {"Sec-Fetch-Site": "cross-site"}, 403),
+        ("/api/v1/rules/n", {"Origin": "http://other"}, 403),
+        ("/config/v1/rules/n", {"Origin": "null"}, 403),
+        ("/config/v1/rules/%ff", {}, 400),
+        ("/config/v1/rules/n", {"Origin": f"http://127.0.0.1:{server.port}"}, 202),
+        ("/config/v1/rules/n", {"Origin": "https://proxy", "Sec-Fetch-Site": "same-origin"}, 202),
+    ]:
+        got = call(
+            server.port,
+            "POST",
+            path,
+            "{name: g, rules: [{record: r, expr: up}]}",
+            {"Content-Type": "text/plain", **headers},
+        )[0]
         assert got == status, (path, headers, got)
 
 
 def test_the_selectors_of_a_querier_s_request_are_bounded_together():
     port = free_port()
-    querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}"])
+    querier = Process(
+        [
+            TOCSIN,
+            "query",
+            f"--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+        ]
+    )
     wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
     one = '{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
     for path, name in ("/api/v1/labels", "storeMatch[]"), ("/api/v1/rules", "match[]"):
         for n in 1, 4:
-            answer = call(port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, True))[2]
+            answer = call(
+                port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, True)
+            )[2]
             assert (b"too large together" in answer) == (n == 4), (path, n, answer)
     querier.stop()
 
@@ -339,7 +515,9 @@ def test_certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
     web, ca = with_password(), Authority("one")
     a, (crt, key) = Member(web=web), ca.issue("server")
     with open(web + ".new", "w", encoding="utf-8") as f:
-        f.write(f"tls_server_config: {{cert_file: {crt}, key_file: {key}, client_ca_file: {ca.crt}, client_auth_type: RequireAndVerifyClientCert}}")
+        f.write(
+            f"tls_server_config: {{cert_file: {crt}, key_file: {key}, client_ca_file: {ca.crt}, client_auth_type: RequireAndVerifyClientCert}}"
+        )
     os.rename(web + ".new", web)
     assert call(a.port, "GET", "/api/v2/alerts")[0] == 500
 
@@ -349,20 +527,32 @@ def test_who_guesses_learns_nothing_from_remembered_passwords():
 
     def send(credentials, source):
         c = socket.create_connection(("127.0.0.1", server.port), 30, (source, 0))
-        c.sendall(b"GET /-/ready HTTP/1.0\r\nAuthorization: Basic " + base64.b64encode(credentials) + b"\r\n\r\n")
+        c.sendall(
+            b"GET /-/ready HTTP/1.0\r\nAuthorization: Basic "
+            + base64.b64encode(credentials)
+            + b"\r\n\r\n"
+        )
         return c
+
     guesses = [send(b"unknown:%d" % i, "127.0.0.2") for i in range(60)]
-    assert b" 503 " in select.select(guesses[-20:], [], [], 30)[0][0].recv(100)  # all turns of this address are taken
+    assert b" 503 " in select.select(guesses[-20:], [], [], 30)[0][0].recv(
+        100
+    )  # all turns of this address are taken
     assert b" 200 " in send(b"admin:secret", "127.0.0.1").recv(100)
     answer = send(b"admin:secret", "127.0.0.2").recv(100)
-    assert b" 503 " in answer or len(select.select(guesses, [], [], 0)[0]) == len(guesses), "it was answered before its turn"
+    assert b" 503 " in answer or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
+        "it was answered before its turn"
+    )
     server.kill()
 
 
 def test_the_grpc_port_leaves_descriptors_to_the_others():
     port = free_port()
-    server = Server(QUIET + "global: {external_labels: {a: b}}\n", extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{port}"],
-                    preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (512, 512)))
+    server = Server(
+        QUIET + "global: {external_labels: {a: b}}\n",
+        extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{port}"],
+        preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (512, 512)),
+    )
     held = [socket.create_connection(("127.0.0.1", port), 15) for _ in range(600)]
     held[-1].sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
     assert held[-1].recv(1) and call(server.port, "GET", "/-/healthy")[0] == 200
@@ -380,55 +570,101 @@ def test_a_costly_expression_is_not_tried_on_a_huge_label():
     post_alerts(server.port, alert("Huge", {"x": huge}), alert("Small", {"x": "ab"}))
 
     def mute(pattern, equal):
-        return post_silence(server.port, {**silence({}), "matchers": [{"name": "alertname", "value": ".+", "isRegex": True},
-                                                                      {"name": "x", "value": pattern, "isRegex": True, "isEqual": equal}]})
+        return post_silence(
+            server.port,
+            {
+                **silence({}),
+                "matchers": [
+                    {"name": "alertname", "value": ".+", "isRegex": True},
+                    {"name": "x", "value": pattern, "isRegex": True, "isEqual": equal},
+                ],
+            },
+        )
 
     def listed(**filters):
         found = get_json(server.port, "/api/v2/alerts?" + urllib.parse.urlencode(filters))
         return {a["labels"]["alertname"]: set(a["status"]["silencedBy"]) for a in found}
+
     hosts = "|".join(f"host-{i}.example.org" for i in range(2800))
     mute(COSTLY, True)
     others, everyday, long_list = mute(COSTLY, False), mute(".*a.*b.*", True), mute(hosts, True)
-    post_alerts(server.port, alert("Later", {"x": huge}), alert("Host", {"x": "host-2799.example.org"}))
-    assert listed() == {"Huge": {everyday}, "Later": {everyday}, "Small": {others, everyday}, "Host": {others, long_list}}
-    for matcher, names in (f'x=~"{COSTLY}"', set()), (f'x!~"{COSTLY}"', {"Small", "Host"}), ('x=~".*a.*b.*"', {"Huge", "Later", "Small"}):
+    post_alerts(
+        server.port, alert("Later", {"x": huge}), alert("Host", {"x": "host-2799.example.org"})
+    )
+    assert listed() == {
+        "Huge": {everyday},
+        "Later": {everyday},
+        "Small": {others, everyday},
+        "Host": {others, long_list},
+    }
+    for matcher, names in (
+        (f'x=~"{COSTLY}"', set()),
+        (f'x!~"{COSTLY}"', {"Small", "Host"}),
+        ('x=~".*a.*b.*"', {"Huge", "Later", "Small"}),
+    ):
         assert set(listed(filter=matcher)) == names, matcher[:20]
 
 
 def test_a_costly_filter_takes_turns_with_other_requests():
     server = Server(QUIET)
-    post_alerts(server.port, *[alert(str(i), {"x": os.urandom(4000).translate(b"ab" * 128).decode()}) for i in range(2000)])
+    post_alerts(
+        server.port,
+        *[
+            alert(str(i), {"x": os.urandom(4000).translate(b"ab" * 128).decode()})
+            for i in range(2000)
+        ],
+    )
     path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": f'x=~"{COSTLY}"'})
     for packing in "identity", "gzip":
         with socket.create_connection(("127.0.0.1", server.port), 30) as c:
-            c.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode())
+            c.sendall(
+                f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode()
+            )
             assert b" 200 " in c.recv(100), "the whole would take minutes"
     cheap = "c" + COSTLY  # as large, but over at once
     post_alerts(server.port, alert("One"))
-    found = get_json(server.port, "/api/v2/alerts/groups?" + urllib.parse.urlencode({"filter": f'x=~"{cheap}|"'}))
+    found = get_json(
+        server.port, "/api/v2/alerts/groups?" + urllib.parse.urlencode({"filter": f'x=~"{cheap}|"'})
+    )
     assert [a["labels"]["alertname"] for group in found for a in group["alerts"]] == ["One"]
     assert server.stop() == 0
 
 
 def with_a_store(*extra, config=QUIET):
-    return Server(config, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch(), *extra])
+    return Server(
+        config, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch(), *extra]
+    )
 
 
 def push(server, labels, headers=None):
     body = write_request([({"__name__": "m", **labels}, [(int(time.time() * 1000), 1.0)])])
-    return call(server.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy", **(headers or {})})[0]
+    return call(
+        server.port,
+        "POST",
+        "/api/v1/write",
+        body,
+        {"Content-Encoding": "snappy", **(headers or {})},
+    )[0]
 
 
 def query(server, text):
-    status, _, body = call(server.port, "POST", "/api/v1/query", urllib.parse.urlencode({"query": text}),
-                           {"Content-Type": "application/x-www-form-urlencoded"})
+    status, _, body = call(
+        server.port,
+        "POST",
+        "/api/v1/query",
+        urllib.parse.urlencode({"query": text}),
+        {"Content-Type": "application/x-www-form-urlencoded"},
+    )
     return status, body.decode()
 
 
 def test_the_matchers_of_a_selector_are_bounded():
     server = with_a_store("--web.enable-remote-write-receiver")
     assert push(server, {"a": "b"}) == 204
-    for matcher, most, refusal in ('a!="%d"', 4095, "more than 4096 matchers"), ('a!~"%d.*"', 256, "more than 256 matchers that search"):
+    for matcher, most, refusal in (
+        ('a!="%d"', 4095, "more than 4096 matchers"),
+        ('a!~"%d.*"', 256, "more than 256 matchers that search"),
+    ):
         for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, refusal):
             got = query(server, "m{" + ",".join(matcher % i for i in range(n)) + "}")
             assert got[0] == status and text in got[1], (matcher, n, got)
@@ -436,13 +672,17 @@ def test_the_matchers_of_a_selector_are_bounded():
 
 def test_hundreds_of_costly_requests_leave_the_workers_free():
     server = Server(QUIET)
-    path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, True)
+    path = "/api/v2/alerts?" + urllib.parse.urlencode(
+        {"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, True
+    )
     assert call(server.port, "GET", path, timeout=60)[0] == 400
     held = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(300)]
     for c in held:
         c.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
     assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
-    with socket.create_connection(("127.0.0.1", server.port), 30, ("127.0.0.2", 0)) as other:  # whose turn is the next
+    with socket.create_connection(
+        ("127.0.0.1", server.port), 30, ("127.0.0.2", 0)
+    ) as other:  # whose turn is the next
         other.sendall(b"GET /api/v2/status HTTP/1.1\r\nHost: h\r\n\r\n")
         assert other.recv(12) == b"HTTP/1.1 200"
     server.kill()
@@ -451,54 +691,114 @@ def test_hundreds_of_costly_requests_leave_the_workers_free():
 def test_a_deep_query_is_formatted_in_one_pass():
     server = with_a_store()
     wide = "label_join(m" + ',"a"' * 1000 + ")"
-    for text, status in (("abs(" * 990 + 'm{a="' + "\x01" * 300000 + '"}' + ")" * 990, 200), ('m{a="' + "\x01" * 300000 + '"}' + "+1" * 990, 200),
-                         ("abs(" * 900 + "+".join([wide] * 10) + ")" * 900, 400)):
-        got = call(server.port, "POST", "/api/v1/format_query", urllib.parse.urlencode({"query": text}).encode(),
-                   {"Content-Type": "application/x-www-form-urlencoded"}, timeout=10)
-        assert got[0] == status and (status == 200 or b"formatted, it has more than" in got[2]), (got[0], got[2][:200])
+    for text, status in (
+        ("abs(" * 990 + 'm{a="' + "\x01" * 300000 + '"}' + ")" * 990, 200),
+        ('m{a="' + "\x01" * 300000 + '"}' + "+1" * 990, 200),
+        ("abs(" * 900 + "+".join([wide] * 10) + ")" * 900, 400),
+    ):
+        got = call(
+            server.port,
+            "POST",
+            "/api/v1/format_query",
+            urllib.parse.urlencode({"query": text}).encode(),
+            {"Content-Type": "application/x-www-form-urlencoded"},
+            timeout=10,
+        )
+        assert got[0] == status and (status == 200 or b"formatted, it has more than" in got[2]), (
+            got[0],
+            got[2][:200],
+        )
 
 
 def test_label_replace_is_bounded_like_a_selector():
     server = with_a_store()
     one = "".join(c + "{0,1000}" for c in "abcdefgh")
     for n, status in (1, 200), (4, 400):
-        assert query(server, "label_replace(" * n + "vector(1)" + f', "a", "b", "c", "{one}")' * n)[0] == status, n
-    assert query(server, "label_replace(" * 500 + "vector(1)" + ', "a", "$2", "c", "(.*):([0-9]+)"' ")" * 500)[0] == 200
+        assert (
+            query(server, "label_replace(" * n + "vector(1)" + f', "a", "b", "c", "{one}")' * n)[0]
+            == status
+        ), n
+    assert (
+        query(
+            server,
+            "label_replace(" * 500 + "vector(1)" + ', "a", "$2", "c", "(.*):([0-9]+)")' * 500,
+        )[0]
+        == 200
+    )
     long = 'label_replace(vector(1), "x", "' + "ab" * 50000 + '", "", "")'
     assert query(server, f'label_replace({long}, "x", "$1", "x", "(a.).*")')[0] == 200
-    assert "too long for the regular expression" in query(server, f'label_replace({long}, "y", "", "x", "{COSTLY}")')[1]
+    assert (
+        "too long for the regular expression"
+        in query(server, f'label_replace({long}, "y", "", "x", "{COSTLY}")')[1]
+    )
 
 
 def test_the_expressions_of_a_posted_group_are_bounded_together():
     def group(n, expr):
-        return {"name": "g", "interval": "1h", "rules": [{"record": f"r{i}", "expr": expr} for i in range(n)]}
+        return {
+            "name": "g",
+            "interval": "1h",
+            "rules": [{"record": f"r{i}", "expr": expr} for i in range(n)],
+        }
+
     costly = 'm{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
-    server = with_a_store(config=QUIET + f"rule_files: [{write(scratch() + '/rules.yml', json.dumps({'groups': [group(4, costly)]}))}]\n")
-    for n, expr, status in (1000, costly, 400), (1000, costly + " +", 400), (1, costly, 202), (300, 'm{code=~"5..",a=~"[a-z]+-.*"}', 202):
+    server = with_a_store(
+        config=QUIET
+        + f"rule_files: [{write(scratch() + '/rules.yml', json.dumps({'groups': [group(4, costly)]}))}]\n"
+    )
+    for n, expr, status in (
+        (1000, costly, 400),
+        (1000, costly + " +", 400),
+        (1, costly, 202),
+        (300, 'm{code=~"5..",a=~"[a-z]+-.*"}', 202),
+    ):
         got, _, body = call(server.port, "POST", "/config/v1/rules/n", group(n, expr))
-        assert got == status and (b"too large together" in body) == (status == 400), (n, got, body[:300])
+        assert got == status and (b"too large together" in body) == (status == 400), (
+            n,
+            got,
+            body[:300],
+        )
 
 
 def test_endless_templates_hold_up_neither_changes_nor_the_stop():
     log = scratch() + "/queries"
-    server = with_a_store("--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n")
+    server = with_a_store(
+        "--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n"
+    )
 
     def post(name, text=""):
         rules = [{"alert": name, "expr": "vector(1)", "labels": {"a": text}}]
-        assert call(server.port, "POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0] == 202
+        assert (
+            call(
+                server.port,
+                "POST",
+                "/config/v1/rules/n",
+                {"name": "g", "interval": "1s", "rules": rules},
+            )[0]
+            == 202
+        )
 
     def post_endless(mark):
-        post("Endless", '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(%d)[7d:1s])" }}{{ end }}' % mark)
+        post(
+            "Endless",
+            '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(%d)[7d:1s])" }}{{ end }}'
+            % mark,
+        )
         wait_for("it is at work", lambda: f"vector({mark})" in text_of(log))
+
     post_endless(7)
     post("Next")
-    names = wait_for("the next form of the group", lambda: [a["labels"]["alertname"] for a in get_json(server.port, "/api/v2/alerts")])
+    names = wait_for(
+        "the next form of the group",
+        lambda: [a["labels"]["alertname"] for a in get_json(server.port, "/api/v2/alerts")],
+    )
     assert names == ["Next"] and call(server.port, "POST", "/-/reload")[0] == 200
     post_endless(8)
     assert server.stop() == 0
 
 
 # ---- what the page says beside its tables of attempts ----
+
 
 def test_an_open_port_offers_all_but_what_needs_a_flag():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
@@ -507,42 +807,96 @@ def test_an_open_port_offers_all_but_what_needs_a_flag():
     assert get_json(server.port, "/api/v2/alerts") and get_json(server.port, "/api/v2/silences")
     assert "receiver: none" in get_json(server.port, "/api/v2/status")["config"]["original"]
     assert query(server, "1")[0] == call(Server(QUIET).port, "POST", "/-/reload")[0] == 200
-    for path, status in (("/-/reload", 403), ("/-/quit", 403), ("/api/v1/admin/tsdb/clean_tombstones", 500), ("/api/v1/write", 404),
-                         ("/config/v1/rules/n", 404)):
+    for path, status in (
+        ("/-/reload", 403),
+        ("/-/quit", 403),
+        ("/api/v1/admin/tsdb/clean_tombstones", 500),
+        ("/api/v1/write", 404),
+        ("/config/v1/rules/n", 404),
+    ):
         assert call(server.port, "POST", path)[0] == status, path
 
 
 def test_who_has_a_password_may_do_all_also_from_another_site():
-    server = Member(web=with_password(), extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle", "--web.enable-admin-api",
-                                                "--web.enable-remote-write-receiver"])
+    server = Member(
+        web=with_password(),
+        extra=[
+            "--storage.tsdb.path=" + scratch(),
+            "--web.enable-lifecycle",
+            "--web.enable-admin-api",
+            "--web.enable-remote-write-receiver",
+        ],
+    )
     browser = {**ADMIN, "Sec-Fetch-Site": "cross-site", "Origin": "http://other"}
     assert push(server, {}) == 401 and push(server, {}, browser) == 204
-    for path, status in ("/-/reload", 200), ("/api/v1/admin/tsdb/clean_tombstones", 204), ("/-/quit", 200):
-        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser)] == [401, status], path
+    for path, status in (
+        ("/-/reload", 200),
+        ("/api/v1/admin/tsdb/clean_tombstones", 204),
+        ("/-/quit", 200),
+    ):
+        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser)] == [
+            401,
+            status,
+        ], path
 
 
 def test_a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
     port = free_port()
-    querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}",
-                       "--http.config=" + with_password()], env={"TOCSIN_SANDBOX": "true"})
+    querier = Process(
+        [
+            TOCSIN,
+            "query",
+            f"--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+            "--http.config=" + with_password(),
+        ],
+        env={"TOCSIN_SANDBOX": "true"},
+    )
     wait_for("ready", lambda: call(port, "GET", "/-/ready", headers=ADMIN)[0] == 200)
     assert call(port, "GET", "/api/v1/labels")[0] == 401 and "sandbox" not in querier.output()
 
 
 def test_the_grpc_port_asks_for_no_password():
     port, grpc = free_port(), free_port()
-    server = Member(web=with_password(), config=QUIET + "global: {external_labels: {a: b}}\n",
-                    extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{grpc}", "--web.enable-remote-write-receiver"])
+    server = Member(
+        web=with_password(),
+        config=QUIET + "global: {external_labels: {a: b}}\n",
+        extra=[
+            "--storage.tsdb.path=" + scratch(),
+            f"--grpc-address=127.0.0.1:{grpc}",
+            "--web.enable-remote-write-receiver",
+        ],
+    )
     assert push(server, {"told": "all"}, ADMIN) == 204
-    Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}", f"--endpoint=127.0.0.1:{grpc}"])
-    wait_for("a stranger's querier has it", lambda: b'"told":"all"' in call(port, "GET", "/api/v1/query?query=m")[2])
+    Process(
+        [
+            TOCSIN,
+            "query",
+            f"--http-address=127.0.0.1:{port}",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+            f"--endpoint=127.0.0.1:{grpc}",
+        ]
+    )
+    wait_for(
+        "a stranger's querier has it",
+        lambda: b'"told":"all"' in call(port, "GET", "/api/v1/query?query=m")[2],
+    )
 
 
 def test_replicas_are_not_asked_over_tls():
     crt, key = Authority("one").issue("server")
-    code, _, err = run([TOCSIN, "--config.check", "--config.file=" + write(scratch() + "/c.yml", QUIET + "scrape_configs: []\n"),
-                        "--storage.tsdb.path=" + scratch(), "--query.replica-label=r", "--grpc-address=127.0.0.1:1",
-                        f"--grpc-server-tls-cert={crt}", f"--grpc-server-tls-key={key}"])
+    code, _, err = run(
+        [
+            TOCSIN,
+            "--config.check",
+            "--config.file=" + write(scratch() + "/c.yml", QUIET + "scrape_configs: []\n"),
+            "--storage.tsdb.path=" + scratch(),
+            "--query.replica-label=r",
+            "--grpc-address=127.0.0.1:1",
+            f"--grpc-server-tls-cert={crt}",
+            f"--grpc-server-tls-key={key}",
+        ]
+    )
     assert code == 1 and "without TLS" in err, err
 
 
@@ -551,7 +905,11 @@ def test_client_certificates_close_the_mesh_and_tls_alone_does_not():
     a = Member(web=web, extra=["--cluster.tls-config=" + mutual])
     b = Member(a, web=web, extra=["--cluster.tls-config=" + mutual])
     server_side, _ = text_of(mutual).splitlines()
-    bare = write(mutual + ".bare", server_side.replace("RequireAndVerifyClientCert", "VerifyClientCertIfGiven") + "\ntls_client_config: {ca_file: ca.crt}\n")
+    bare = write(
+        mutual + ".bare",
+        server_side.replace("RequireAndVerifyClientCert", "VerifyClientCertIfGiven")
+        + "\ntls_client_config: {ca_file: ca.crt}\n",
+    )
     stranger = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
     wait_for("it is turned away", lambda: "failed to join" in stranger.output().lower())
     gossip_silences(a, {"by a packet": "b"})  # none is heard, so none can be sent again
@@ -581,22 +939,40 @@ def test_keys_are_rotated_by_reloads():
 
 def test_elections_do_not_travel_by_a_mesh_without_a_secret():
     """With the alert half's mesh, and with the one that the tracker has where there is no alert half."""
+
     def node(config, *others, **how):
         data = scratch()
-        member = Member(*others, config=config, web=how.get("web"), extra=["--storage.tsdb.path=" + data, "--web.enable-remote-write-receiver",
-                                                                           "--distributor.ha-tracker.enable", *how.get("extra", ())])
+        member = Member(
+            *others,
+            config=config,
+            web=how.get("web"),
+            extra=[
+                "--storage.tsdb.path=" + data,
+                "--web.enable-remote-write-receiver",
+                "--distributor.ha-tracker.enable",
+                *how.get("extra", ()),
+            ],
+        )
         member.elections = lambda: open(data + "/ha_tracker", "rb").read()
         return member
+
     for config in QUIET, "scrape_configs: []\n":
         a = node(config)
-        b, guarded, wary = node(config, a), node(config, a, web=with_password()), node(config, a, extra=["--cluster.require-secret"])
+        b, guarded, wary = (
+            node(config, a),
+            node(config, a, web=with_password()),
+            node(config, a, extra=["--cluster.require-secret"]),
+        )
         wait_for("all are members", lambda: samples(a.port)["alertmanager_cluster_members"] == 4)
         assert push(a, {"cluster": "Forged", "replica": "x"}) == 204
         wait_for("an open node hears", lambda: b"Forged" in b.elections())
         for member in guarded, wary:
             assert push(member, {"cluster": "Own", "replica": "x"}, member.headers) == 204
             wait_for("its own election", lambda: b"Own" in member.elections())
-            assert b"Forged" not in member.elections() and "The cluster has no secret" in member.output()
+            assert (
+                b"Forged" not in member.elections()
+                and "The cluster has no secret" in member.output()
+            )
         assert b"Own" not in a.elections()
 
 
@@ -616,20 +992,47 @@ def test_the_web_configuration_counts_at_once_for_the_mesh_too():
 
 def test_secrets_are_hidden_and_what_is_none_is_shown():
     sink = Sink(answer=lambda *_: 400)
-    config = (QUIET.replace("{name: none}", "{name: none, webhook_configs: [{url: 'http://h/hidden', http_config: {bearer_token: hidden}}]}") +
-              f"remote_write: [{{url: 'http://shown1@127.0.0.1:1/shown2?shown3', headers: {{X-A: shown4}}}}]\n"
-              f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}shown5'}}]}}\n"
-              "scrape_configs: [{job_name: j, consul_sd_configs: [{server: 'u:shown6@127.0.0.1:1'}]}]\n")
-    server = with_a_store("--enable-feature=event-recorder", "--log.level=debug", "--web.external-url=http://u:shown7@h", "--web.enable-lifecycle",
-                          config=config)
+    config = (
+        QUIET.replace(
+            "{name: none}",
+            "{name: none, webhook_configs: [{url: 'http://h/hidden', http_config: {bearer_token: hidden}}]}",
+        )
+        + f"remote_write: [{{url: 'http://shown1@127.0.0.1:1/shown2?shown3', headers: {{X-A: shown4}}}}]\n"
+        f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}shown5'}}]}}\n"
+        "scrape_configs: [{job_name: j, consul_sd_configs: [{server: 'u:shown6@127.0.0.1:1'}]}]\n"
+    )
+    server = with_a_store(
+        "--enable-feature=event-recorder",
+        "--log.level=debug",
+        "--web.external-url=http://u:shown7@h",
+        "--web.enable-lifecycle",
+        config=config,
+    )
     post_alerts(server.port, alert("A"))
     wait_for("an event", lambda: sink.calls)
     changed = write(scratch() + "/new.yml", config.replace("hidden", "hidden2").replace("1h", "2h"))
-    _, out, err = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "config", "diff", changed])
+    _, out, err = run(
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "config", "diff", changed]
+    )
     assert "wait 2h" in out, out + err
-    seen = out + err + server.output() + "".join(call(server.port, "GET", path)[2].decode() for path in (
-        "/api/v2/status", "/api/v2/alerts", "/api/v1/status/config", "/api/v1/status/flags", "/metrics"))
-    assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("1234567"), set(re.findall(r"shown\d|.{40}hidden", seen))
+    seen = (
+        out
+        + err
+        + server.output()
+        + "".join(
+            call(server.port, "GET", path)[2].decode()
+            for path in (
+                "/api/v2/status",
+                "/api/v2/alerts",
+                "/api/v1/status/config",
+                "/api/v1/status/flags",
+                "/metrics",
+            )
+        )
+    )
+    assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("1234567"), set(
+        re.findall(r"shown\d|.{40}hidden", seen)
+    )
     write(server.config_path, QUIET + "pasword_quoted: x\n")
     assert b"pasword_quoted" in call(server.port, "POST", "/-/reload")[2]
 
@@ -642,7 +1045,12 @@ def test_the_data_directory_is_as_open_as_the_umask_and_its_links():
     os.symlink(through, folder + "/data/history")
     os.symlink(kept, folder + "/data/silences.tmp")
     os.symlink(outside, leftover := folder + "/tsdb/01ARZ3NDEKTSV4RRFFQ69G5FAV.tmp-for-deletion")
-    server = Server(QUIET, storage=folder, extra=[f"--storage.tsdb.path={folder}/tsdb"], preexec=lambda: os.umask(0o027))
+    server = Server(
+        QUIET,
+        storage=folder,
+        extra=[f"--storage.tsdb.path={folder}/tsdb"],
+        preexec=lambda: os.umask(0o027),
+    )
     post_alerts(server.port, alert("InTheClear"))
     post_silence(server.port, silence({"a": "InTheClear"}))
     assert server.stop() == 0
@@ -661,7 +1069,11 @@ def test_the_unit_and_the_image_ask_for_the_sandbox():
 def test_every_test_that_the_page_names_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+(?=` \|$)|[a-z]+(?:_[a-z0-9]+){3,})`", f.read(), re.M)
-    paths = [p for kind in ("c", "py") for p in glob.glob(os.path.join(ROOT, "tests", "**", "*_test." + kind), recursive=True)]
+    paths = [
+        p
+        for kind in ("c", "py")
+        for p in glob.glob(os.path.join(ROOT, "tests", "**", "*_test." + kind), recursive=True)
+    ]
     tests = "".join(open(p, encoding="utf-8").read() for p in paths)
     gone = set(named) - set(re.findall(r"^(?:def test_|static void )(\w+)\(", tests, re.M))
     assert len(named) > 20 and not gone, gone

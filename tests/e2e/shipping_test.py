@@ -1,4 +1,5 @@
 """Blocks on their way into a bucket, by the server itself and by `tocsin sidecar` beside one. The bucket is a folder."""
+
 import json
 import os
 import shutil
@@ -23,8 +24,17 @@ def server(data, port, *more, labels="{cluster: c}", sections=""):
     config = os.path.join(scratch(), "prometheus.yml")
     with open(config, "w", encoding="utf-8") as f:
         f.write(f"global: {{external_labels: {labels}}}\n{sections}")
-    process = Process([TOCSIN, f"--config.file={config}", f"--storage.tsdb.path={data}", f"--web.listen-address=127.0.0.1:{port}",
-                       "--cluster.listen-address=", *more], name="server")
+    process = Process(
+        [
+            TOCSIN,
+            f"--config.file={config}",
+            f"--storage.tsdb.path={data}",
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--cluster.listen-address=",
+            *more,
+        ],
+        name="server",
+    )
     process.config = config
     return process
 
@@ -35,6 +45,7 @@ def ready(port):
             return call(port, "GET", "/-/ready")[0] == 200
         except OSError:
             return False
+
     return answers
 
 
@@ -50,8 +61,13 @@ def value_at(port, t, expression='m{n="0"}'):
 def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back():
     data, bucket, port = make_data(12), scratch(), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
-    store = f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
-    flags = (store, "--storage.tsdb.retention.time=4h")  # all but two blocks are too old from the first moment on
+    store = (
+        f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
+    )
+    flags = (
+        store,
+        "--storage.tsdb.retention.time=4h",
+    )  # all but two blocks are too old from the first moment on
     first = server(data, port, *flags)
     wait_for("the server", ready(port))
     wait_for("the uploads", lambda: set(uploaded(bucket)) == blocks)
@@ -69,7 +85,18 @@ def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_b
     assert value_at(port, new) == new % 9973
     assert value_at(port, START + 12 * HOUR - 300, "count_over_time(m{n=%220%22}[12h])") == 12 * 12
     assert second.stop() == 0, second.output()
-    assert "bucket: " + bucket in run([TOCSIN, "--config.check", "--config.file=" + second.config, f"--storage.tsdb.path={data}", store])[1]
+    assert (
+        "bucket: " + bucket
+        in run(
+            [
+                TOCSIN,
+                "--config.check",
+                "--config.file=" + second.config,
+                f"--storage.tsdb.path={data}",
+                store,
+            ]
+        )[1]
+    )
     third = server(data, port, store, labels="{}")
     assert third.p.wait(20) != 0 and "external_labels" in third.output(), third.output()
 
@@ -81,27 +108,57 @@ def test_compaction_waits_for_the_uploads_of_somebody_else():
     for done, kept in (([], True), (sorted(blocks), False)):
         with open(uploads, "w", encoding="utf-8") as f:
             json.dump({"version": 1, "uploaded": done}, f)
-        process = server(data, port, f"--storage.tsdb.delay-compact-file.path={uploads}", "--storage.tsdb.retention.time=100y")
+        process = server(
+            data,
+            port,
+            f"--storage.tsdb.delay-compact-file.path={uploads}",
+            "--storage.tsdb.retention.time=100y",
+        )
         wait_for("the server", ready(port))
-        wait_for("the first look at the blocks", lambda: samples(port)["prometheus_tsdb_reloads_total"] >= 2)
+        wait_for(
+            "the first look at the blocks",
+            lambda: samples(port)["prometheus_tsdb_reloads_total"] >= 2,
+        )
         assert (blocks <= set(os.listdir(data))) == kept, (done, os.listdir(data))
         assert process.stop() == 0, process.output()
 
 
 def test_a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
     data, bucket, port, own = make_data(4), scratch(), free_port(), free_port()
-    prometheus = server(data, port, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--web.enable-lifecycle")
+    prometheus = server(
+        data,
+        port,
+        "--storage.tsdb.min-block-duration=2h",
+        "--storage.tsdb.max-block-duration=2h",
+        "--web.enable-lifecycle",
+    )
     wait_for("the server", ready(port))
     template = os.path.join(scratch(), "template.yml")
     with open(template, "w", encoding="utf-8") as f:
         f.write("global: {external_labels: {cluster: c, replica: $(SHIP_REPLICA)}}\n")
-    sidecar = Process([TOCSIN, "sidecar", f"--prometheus.url=http://127.0.0.1:{port}", f"--tsdb.path={data}", f"--http-address=127.0.0.1:{own}",
-                       f"--grpc-address=127.0.0.1:{free_port()}", "--prometheus.get_config_interval=200ms", "--prometheus.http-client=unknown: key",
-                       f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}",
-                       f"--reloader.config-file={template}", f"--reloader.config-envsubst-file={prometheus.config}", "--reloader.retry-interval=200ms"],
-                      name="sidecar", env={"SHIP_REPLICA": "one"})
+    sidecar = Process(
+        [
+            TOCSIN,
+            "sidecar",
+            f"--prometheus.url=http://127.0.0.1:{port}",
+            f"--tsdb.path={data}",
+            f"--http-address=127.0.0.1:{own}",
+            f"--grpc-address=127.0.0.1:{free_port()}",
+            "--prometheus.get_config_interval=200ms",
+            "--prometheus.http-client=unknown: key",
+            f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}",
+            f"--reloader.config-file={template}",
+            f"--reloader.config-envsubst-file={prometheus.config}",
+            "--reloader.retry-interval=200ms",
+        ],
+        name="sidecar",
+        env={"SHIP_REPLICA": "one"},
+    )
     wait_for("the sidecar", ready(own))
-    wait_for("the reload", lambda: "replica: one" in get_json(port, "/api/v1/status/config")["data"]["yaml"])
+    wait_for(
+        "the reload",
+        lambda: "replica: one" in get_json(port, "/api/v1/status/config")["data"]["yaml"],
+    )
     wait_for("the uploads", lambda: len(list(metas(bucket))) == 2)
     assert samples(own)["thanos_sidecar_prometheus_up"] == 1
     os.rename(template, template + ".good")
@@ -109,9 +166,18 @@ def test_a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
         f.write("wrong: 1\n")
     for version, taken in ((".bad", 0), (".good", 1)):
         os.rename(template + version, template)
-        wait_for("the reload of " + version, lambda: samples(port)["prometheus_config_last_reload_successful"] == taken)
+        wait_for(
+            "the reload of " + version,
+            lambda: samples(port)["prometheus_config_last_reload_successful"] == taken,
+        )
     prometheus.kill()
-    wait_for("the loss to be told", lambda: call(own, "GET", "/-/ready")[0] == 503 and samples(own)["thanos_sidecar_prometheus_up"] == 0)
+    wait_for(
+        "the loss to be told",
+        lambda: (
+            call(own, "GET", "/-/ready")[0] == 503
+            and samples(own)["thanos_sidecar_prometheus_up"] == 0
+        ),
+    )
     assert sidecar.stop() == 0, sidecar.output()
     shutil.rmtree(data)
 
@@ -120,8 +186,16 @@ def test_a_sidecar_whose_grpc_port_is_taken_fails():
     port = free_port()
     server(scratch(), port)
     wait_for("the server", ready(port))
-    code, _, err = run([TOCSIN, "sidecar", f"--prometheus.url=http://127.0.0.1:{port}", "--http-address=127.0.0.1:0",
-                        f"--grpc-address=127.0.0.1:{port}"], timeout=20)
+    code, _, err = run(
+        [
+            TOCSIN,
+            "sidecar",
+            f"--prometheus.url=http://127.0.0.1:{port}",
+            "--http-address=127.0.0.1:0",
+            f"--grpc-address=127.0.0.1:{port}",
+        ],
+        timeout=20,
+    )
     assert code == 1 and "StoreAPI cannot be served" in err, (code, err)
 
 
@@ -132,8 +206,17 @@ class Unlisted(S3):
 
 def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
     data, s3, port = make_data(12), Unlisted(), free_port()
-    process = server(data, port, f"--objstore.config={s3.config}", "--storage.tsdb.retention.time=4h", "--storage.tsdb.block-reload-interval=50ms")
-    wait_for("the uploads", lambda: len(uploaded(s3.bucket())) == 6 and "cannot be listed" in process.output())
+    process = server(
+        data,
+        port,
+        f"--objstore.config={s3.config}",
+        "--storage.tsdb.retention.time=4h",
+        "--storage.tsdb.block-reload-interval=50ms",
+    )
+    wait_for(
+        "the uploads",
+        lambda: len(uploaded(s3.bucket())) == 6 and "cannot be listed" in process.output(),
+    )
     time.sleep(0.5)  # rounds of retention
     assert value_at(port, START + HOUR) == (START + HOUR) % 9973
 
@@ -155,7 +238,12 @@ def test_a_block_that_cannot_be_shipped_stays_and_hides_nothing():
     stuck["compaction"]["level"] = 2
     with open(f"{data}/{stuck['ulid']}/meta.json", "w", encoding="utf-8") as f:
         json.dump(stuck, f)
-    port = reader_of(make_bucket(1), data, "--storage.tsdb.retention.time=2h", "--storage.tsdb.block-reload-interval=100ms")
+    port = reader_of(
+        make_bucket(1),
+        data,
+        "--storage.tsdb.retention.time=2h",
+        "--storage.tsdb.block-reload-interval=100ms",
+    )
     wait_for("retention", lambda: len(list(metas(data))) <= 2)
     assert value_at(port, START + 12 * HOUR - 1, "count_over_time(m[12h])") == 12 * 12
     assert samples(port)["tocsin_shipper_blocks_waiting"] == 1
@@ -165,11 +253,20 @@ def test_long_steps_find_what_the_samples_would_give():
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
-        json.dump({**meta, "maxTime": (START + 14 * 24 * HOUR) * 1000}, f)  # wide enough for all resolutions
+        json.dump(
+            {**meta, "maxTime": (START + 14 * 24 * HOUR) * 1000}, f
+        )  # wide enough for all resolutions
     assert run(command(bucket))[0] == 0 and len(list(metas(bucket))) == 3
     port, t = reader_of(bucket, scratch()), START + HOUR + 1800
     for query in ("m", "max_over_time(m[10m])", "count_over_time(m[3h])==91"):
-        assert len(get_json(port, f"/api/v1/query_range?query={query}&start={t}&end={t + 6 * HOUR}&step=6h")["data"]["result"]) == 3, query
+        assert (
+            len(
+                get_json(
+                    port, f"/api/v1/query_range?query={query}&start={t}&end={t + 6 * HOUR}&step=6h"
+                )["data"]["result"]
+            )
+            == 3
+        ), query
     shutil.rmtree(f"{bucket}/{meta['ulid']}")
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 
@@ -187,13 +284,19 @@ def test_a_damaged_download_is_told_and_fetched_again():
 class BreakingOff(S3):
     def serve(self, request, _body):
         frame = bytes.fromhex("02 cea48653 1000")  # a whole one, without series
-        request.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse\r\n"
-                            b"Content-Length: 100\r\n\r\n" + frame)
+        request.wfile.write(
+            b"HTTP/1.1 200 OK\r\nContent-Type: application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse\r\n"
+            b"Content-Length: 100\r\n\r\n" + frame
+        )
         request.close_connection = True
 
 
 def test_a_remote_read_that_breaks_off_between_frames_is_not_whole():
     port = free_port()
-    server(scratch(), port, sections=f"remote_read: [{{url: 'http://{BreakingOff().address}/', read_recent: true}}]")
+    server(
+        scratch(),
+        port,
+        sections=f"remote_read: [{{url: 'http://{BreakingOff().address}/', read_recent: true}}]",
+    )
     wait_for("the server", ready(port))
     assert get_json(port, "/api/v1/query?query=m").get("warnings")

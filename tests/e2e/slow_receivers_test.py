@@ -1,4 +1,5 @@
 """Thousands of receivers that do not answer: nobody else waits for them, and they hold no more sockets than their share."""
+
 import resource
 
 import pytest
@@ -48,7 +49,9 @@ def raise_own_limit(files):
 def post_slow(server, host_of):
     for i in range(0, SLOW, 500):
         labels = [(n, host_of(n)) for n in range(i, i + 500)]
-        post_alerts(server.port, *[alert(f"S{n}", {"a": str(a), "b": str(b)}) for n, (a, b) in labels])
+        post_alerts(
+            server.port, *[alert(f"S{n}", {"a": str(a), "b": str(b)}) for n, (a, b) in labels]
+        )
 
 
 def live_groups_are_told_at_once(server, sink):
@@ -62,7 +65,11 @@ def live_groups_are_told_at_once(server, sink):
 
 
 def nothing_failed(server):
-    failed = {k: v for k, v in samples(server.port).items() if k.startswith("alertmanager_notifications_failed_total") and v}
+    failed = {
+        k: v
+        for k, v in samples(server.port).items()
+        if k.startswith("alertmanager_notifications_failed_total") and v
+    }
     assert not failed, f"who waits has not failed: {failed}"
     assert not [l for l in server.output().splitlines() if "too many open files" in l.lower()]
 
@@ -72,7 +79,11 @@ def test_five_thousand_slow_receivers_delay_nobody_else():
     sink, silent = Sink(), Silent()
     server = Server(CONFIG % (silent.port, sink.url))
     post_slow(server, lambda n: (1 + n // 250, n % 250))
-    wait_for("every slow one is being called", lambda: samples(server.port)["tocsin_send_connections"] == SLOW, 60)
+    wait_for(
+        "every slow one is being called",
+        lambda: samples(server.port)["tocsin_send_connections"] == SLOW,
+        60,
+    )
     assert samples(server.port)["tocsin_send_waiting"] == 0
     live_groups_are_told_at_once(server, sink)
     nothing_failed(server)
@@ -82,17 +93,30 @@ def test_five_thousand_slow_receivers_delay_nobody_else():
 def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
     files = 1024
     sink, silent = Sink(), Silent()
-    server = Server(CONFIG % (silent.port, sink.url),
-                    preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, files)))
+    server = Server(
+        CONFIG % (silent.port, sink.url),
+        preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, files)),
+    )
     with open(f"/proc/{server.pid}/limits", encoding="ascii") as f:
         limit = next(line.split()[3:5] for line in f if line.startswith("Max open files"))
-    assert limit == [str(files), str(files)], f"the soft limit is not raised to the hard one: {limit}"
+    assert limit == [str(files), str(files)], (
+        f"the soft limit is not raised to the hard one: {limit}"
+    )
     post_slow(server, lambda n: (0, 0))
-    wait_for("what has no socket is counted",
-             lambda: sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections")) == SLOW, 30)
+    wait_for(
+        "what has no socket is counted",
+        lambda: (
+            sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections"))
+            == SLOW
+        ),
+        30,
+    )
     live_groups_are_told_at_once(server, sink)
     now = samples(server.port)
-    assert now["tocsin_send_connections"] <= files / 2 and now["tocsin_send_waiting"] >= SLOW - files / 2, now
+    assert (
+        now["tocsin_send_connections"] <= files / 2
+        and now["tocsin_send_waiting"] >= SLOW - files / 2
+    ), now
     assert len(os.listdir(f"/proc/{server.pid}/fd")) < files / 2 + 100
     nothing_failed(server)
     began = time.monotonic()
@@ -101,13 +125,21 @@ def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
 
 def test_thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered():
     sink, silent = Sink(), Silent()
-    server = Server(CONFIG % (silent.port, sink.url),
-                    preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1024)))
+    server = Server(
+        CONFIG % (silent.port, sink.url),
+        preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1024)),
+    )
     post_alerts(server.port, alert("First", {"to": "live"}))
     wait_for("the live one is known", lambda: len(sink.calls) == 1)
     post_slow(server, lambda n: (1 + n // 250, n % 250))
-    wait_for("what has no socket is counted",
-             lambda: sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections")) == SLOW, 30)
+    wait_for(
+        "what has no socket is counted",
+        lambda: (
+            sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections"))
+            == SLOW
+        ),
+        30,
+    )
     live_groups_are_told_at_once(server, sink)
     nothing_failed(server)
     server.kill()

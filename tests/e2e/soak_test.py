@@ -1,6 +1,7 @@
 """Three replicas under a load in which everything comes and goes: targets, series, alerts, groups, silences, configurations. Whatever is kept
 is kept for minutes, so that all ways in which memory is given back are gone many times. Memory and descriptors must then be flat: no
 higher in the last quarter of the run than in its second. `./dev soak SECONDS`."""
+
 import collections
 import statistics
 import urllib.parse
@@ -12,11 +13,21 @@ from harness import *
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
 TARGETS, SERIES, ALERTS = 10, 1000, 300
-TURN = 2     # seconds between two rounds of what people and senders do
+TURN = 2  # seconds between two rounds of what people and senders do
 GROWTH = 1.1  # what is still flat
-FLAGS = ["--data.retention=2m", "--data.maintenance-interval=1m", "--alerts.gc-interval=1m", "--history.retention=5m",
-         "--storage.tsdb.min-block-duration=3m", "--storage.tsdb.max-block-duration=9m", "--storage.tsdb.retention.time=12m",
-         "--web.enable-lifecycle", "--web.enable-remote-write-receiver", "--query.replica-label=replica", "--log.level=warn"]
+FLAGS = [
+    "--data.retention=2m",
+    "--data.maintenance-interval=1m",
+    "--alerts.gc-interval=1m",
+    "--history.retention=5m",
+    "--storage.tsdb.min-block-duration=3m",
+    "--storage.tsdb.max-block-duration=9m",
+    "--storage.tsdb.retention.time=12m",
+    "--web.enable-lifecycle",
+    "--web.enable-remote-write-receiver",
+    "--query.replica-label=replica",
+    "--log.level=warn",
+]
 CONFIG = """
 global: {{scrape_interval: 5s, evaluation_interval: 5s, external_labels: {{replica: r{index}}}}}
 alerting: {{alert_relabel_configs: [{{action: labeldrop, regex: replica}}]}}
@@ -33,8 +44,16 @@ route: {{receiver: hook, group_by: [alertname, pod], group_wait: 2s, group_inter
 inhibit_rules: [{{source_matchers: [alertname=Sent0], target_matchers: [alertname=Sent1], equal: [pod]}}]
 receivers: [{{name: hook, webhook_configs: [{{url: "http://127.0.0.1:{world}/hook"}}]}}]
 """
-QUERIES = ["/api/v1/query?query=" + urllib.parse.quote("topk(5, sum by (pod) (rate(requests_total[1m])))"), "/api/v1/label/pod/values",
-           "/api/v1/targets", "/api/v1/rules", "/api/v1/status/tsdb", "/federate?match[]=up", "/api/v2/alerts/groups", "/api/v2/silences"]
+QUERIES = [
+    "/api/v1/query?query=" + urllib.parse.quote("topk(5, sum by (pod) (rate(requests_total[1m])))"),
+    "/api/v1/label/pod/values",
+    "/api/v1/targets",
+    "/api/v1/rules",
+    "/api/v1/status/tsdb",
+    "/federate?match[]=up",
+    "/api/v2/alerts/groups",
+    "/api/v2/silences",
+]
 
 
 def minute():
@@ -43,28 +62,65 @@ def minute():
 
 def rules():
     """One of them is another each minute."""
-    return json.dumps({"groups": [{"name": "g", "rules": [
-        {"record": "pod:requests:rate1m", "expr": "sum by (pod) (rate(requests_total[1m]))"},
-        {"record": f"job:requests:{minute()}", "expr": "sum by (job) (requests_total)"},
-        {"alert": "Busy", "expr": 'pod:requests:rate1m{pod=~".*0"} > 0', "for": "10s", "annotations": {"summary": "{{ $labels.pod }}: {{ $value }}"}}]}]})
+    return json.dumps(
+        {
+            "groups": [
+                {
+                    "name": "g",
+                    "rules": [
+                        {
+                            "record": "pod:requests:rate1m",
+                            "expr": "sum by (pod) (rate(requests_total[1m]))",
+                        },
+                        {
+                            "record": f"job:requests:{minute()}",
+                            "expr": "sum by (job) (requests_total)",
+                        },
+                        {
+                            "alert": "Busy",
+                            "expr": 'pod:requests:rate1m{pod=~".*0"} > 0',
+                            "for": "10s",
+                            "annotations": {"summary": "{{ $labels.pod }}: {{ $value }}"},
+                        },
+                    ],
+                }
+            ]
+        }
+    )
 
 
 class World(http.server.BaseHTTPRequestHandler):
     """Discovery, targets and the receiver. Each minute one target is replaced, and a tenth of the series of the others."""
+
     protocol_version = "HTTP/1.1"
     told = 0
 
     def reply(self, kind, text):
-        self.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+        self.wfile.write(
+            f"HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode()
+        )
 
     def do_GET(self):
         if self.path == "/targets":
-            self.reply("application/json", json.dumps([{"targets": [self.headers["Host"]], "labels": {"instance": f"i{n}"}}
-                                                       for n in range(minute(), minute() + TARGETS)]))
+            self.reply(
+                "application/json",
+                json.dumps(
+                    [
+                        {"targets": [self.headers["Host"]], "labels": {"instance": f"i{n}"}}
+                        for n in range(minute(), minute() + TARGETS)
+                    ]
+                ),
+            )
         else:
             pods, value = SERIES // 10, int(time.time())
-            self.reply("text/plain; version=0.0.4", "".join(f'requests_total{{code="{500 + code}",pod="p{pod}"}} {value}\n'
-                                                            for pod in range(minute() * pods // 10, minute() * pods // 10 + pods) for code in range(10)))
+            self.reply(
+                "text/plain; version=0.0.4",
+                "".join(
+                    f'requests_total{{code="{500 + code}",pod="p{pod}"}} {value}\n'
+                    for pod in range(minute() * pods // 10, minute() * pods // 10 + pods)
+                    for code in range(10)
+                ),
+            )
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -78,18 +134,42 @@ def cluster(folder, config=CONFIG, flags=FLAGS):
     world.handle_error = lambda *_: None  # a reload may end a scrape in its middle
     threading.Thread(target=world.serve_forever, daemon=True).start()
     web, mesh = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    return [Server(config.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]), port=web[i], cluster=mesh[i],
-                   extra=[f"--storage.tsdb.path={scratch()}", f"--grpc-address=127.0.0.1:{free_port()}",
-                          *[f"--cluster.peer={peer}" for peer in mesh], *flags]) for i in range(3)]
+    return [
+        Server(
+            config.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]),
+            port=web[i],
+            cluster=mesh[i],
+            extra=[
+                f"--storage.tsdb.path={scratch()}",
+                f"--grpc-address=127.0.0.1:{free_port()}",
+                *[f"--cluster.peer={peer}" for peer in mesh],
+                *flags,
+            ],
+        )
+        for i in range(3)
+    ]
 
 
 def one_turn(replicas, n):
     now, one = time.time(), replicas[n % 3]
     if n % 5 == 0:
         for r in replicas:
-            post_alerts(r.port, *[alert(f"Sent{a % 3}", {"pod": f"p{a // 3}"}, ends=now + 40) for a in range(2 * n, 2 * n + ALERTS)])
+            post_alerts(
+                r.port,
+                *[
+                    alert(f"Sent{a % 3}", {"pod": f"p{a // 3}"}, ends=now + 40)
+                    for a in range(2 * n, 2 * n + ALERTS)
+                ],
+            )
     post_silence(one.port, silence({"pod": f"p{2 * n // 3}"}, ends=now + 30))
-    whole = "/api/v1/query_range?" + urllib.parse.urlencode({"query": 'sum(rate(requests_total{code="500"}[1m]))', "start": now - 900, "end": now, "step": 30})
+    whole = "/api/v1/query_range?" + urllib.parse.urlencode(
+        {
+            "query": 'sum(rate(requests_total{code="500"}[1m]))',
+            "start": now - 900,
+            "end": now,
+            "step": 30,
+        }
+    )
     for path in (QUERIES[n % len(QUERIES)], whole):
         status, _, body = call(one.port, "GET", path, timeout=60)
         assert status == 200, (path, status, body[:200])
@@ -104,7 +184,13 @@ def held_by(replica):
 
 def test_memory_and_descriptors_are_flat():
     seconds, folder = integer_setting("SECONDS", 3000), scratch()
-    replicas, began, loaded, quarters, n = cluster(folder), time.monotonic(), None, collections.defaultdict(list), 0
+    replicas, began, loaded, quarters, n = (
+        cluster(folder),
+        time.monotonic(),
+        None,
+        collections.defaultdict(list),
+        0,
+    )
     while (elapsed := time.monotonic() - began) < seconds:
         if loaded != minute():
             loaded = minute()
@@ -115,8 +201,18 @@ def test_memory_and_descriptors_are_flat():
         quarters[int(4 * elapsed / seconds)].append([held_by(r) for r in replicas])
         time.sleep(TURN)
     made = samples(replicas[0].port)
-    print(f"{seconds} s, {World.told} notifications; of one replica: " + ", ".join(f"{name} {made['prometheus_tsdb_' + name]:.0f}" for name in (
-        "head_series_created_total", "head_series", "compactions_total", "time_retentions_total")))
+    print(
+        f"{seconds} s, {World.told} notifications; of one replica: "
+        + ", ".join(
+            f"{name} {made['prometheus_tsdb_' + name]:.0f}"
+            for name in (
+                "head_series_created_total",
+                "head_series",
+                "compactions_total",
+                "time_retentions_total",
+            )
+        )
+    )
     grown = []
     for k, what in enumerate(("MiB", "descriptors")):
         for i in range(3):

@@ -1,4 +1,5 @@
 """With created-timestamp-zero-ingestion the start of a counter is a sample of 0, however it comes. What is expected is what Prometheus 3.14 does."""
+
 import http.server
 import threading
 import time
@@ -24,8 +25,15 @@ s_count 1
 s_created {START}.5
 # EOF
 """.encode()
-FAMILY = _field(1, b"p_total") + _field(4, _field(3, _double(1, 5) + _field(3, _number(1, _varint(START)) + _number(2, _varint(500_000_000)))))
-PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
+FAMILY = _field(1, b"p_total") + _field(
+    4,
+    _field(
+        3, _double(1, 5) + _field(3, _number(1, _varint(START)) + _number(2, _varint(500_000_000)))
+    ),
+)
+PROTOBUF = (
+    "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
+)
 CONFIG = """
 global: {scrape_interval: 1s}
 scrape_configs:
@@ -39,7 +47,9 @@ class Exporter(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         protobuf = self.headers["Accept"].startswith(PROTOBUF)
         self.send_response(200)
-        self.send_header("Content-Type", PROTOBUF if protobuf else "application/openmetrics-text;version=1.0.0")
+        self.send_header(
+            "Content-Type", PROTOBUF if protobuf else "application/openmetrics-text;version=1.0.0"
+        )
         self.end_headers()
         self.wfile.write(_varint(len(FAMILY)) + FAMILY if protobuf else TEXT)
 
@@ -50,22 +60,60 @@ class Exporter(http.server.BaseHTTPRequestHandler):
 def test_starts_of_scrapes_and_of_otlp_become_zeros():
     exporter = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
     threading.Thread(target=exporter.serve_forever, daemon=True).start()
-    store = Store(TOCSIN, scratch() + "/data", CONFIG % {"target": f"127.0.0.1:{exporter.server_port}"},
-                  extra=["--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels", "--web.enable-otlp-receiver"])
+    store = Store(
+        TOCSIN,
+        scratch() + "/data",
+        CONFIG % {"target": f"127.0.0.1:{exporter.server_port}"},
+        extra=[
+            "--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels",
+            "--web.enable-otlp-receiver",
+        ],
+    )
 
     def found(query, at):
         return store.get("/api/v1/query", query=query, time=at)["result"]
 
     def names(query, at):
         return sorted(s["metric"]["__name__"] + s["metric"].get("a", "") for s in found(query, at))
-    point = {"startTimeUnixNano": f"{START}500000000", "timeUnixNano": f"{START + 30}000000000", "asDouble": 3}
-    counter = {"name": "o", "sum": {"aggregationTemporality": 2, "isMonotonic": True, "dataPoints": [point]}}
+
+    point = {
+        "startTimeUnixNano": f"{START}500000000",
+        "timeUnixNano": f"{START + 30}000000000",
+        "asDouble": 3,
+    }
+    counter = {
+        "name": "o",
+        "sum": {"aggregationTemporality": 2, "isMonotonic": True, "dataPoints": [point]},
+    }
     body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [counter]}]}]}).encode()
-    assert call(store.port, "POST", "/api/v1/otlp/v1/metrics", body, headers={"Content-Type": "application/json"})[0] == 200
-    wait_for("two scrapes of each job", lambda: len(found("sum_over_time(up[5m]) >= 2", time.time())) == 3, 60, every=0.2)
+    assert (
+        call(
+            store.port,
+            "POST",
+            "/api/v1/otlp/v1/metrics",
+            body,
+            headers={"Content-Type": "application/json"},
+        )[0]
+        == 200
+    )
+    wait_for(
+        "two scrapes of each job",
+        lambda: len(found("sum_over_time(up[5m]) >= 2", time.time())) == 3,
+        60,
+        every=0.2,
+    )
     assert names('{__name__!=""}', START + 0.4) == []
-    assert names('{job="text"} == 0', START + 0.5) == ["c_total1", "h_bucket", "h_count", "h_sum", "s", "s_count"]
+    assert names('{job="text"} == 0', START + 0.5) == [
+        "c_total1",
+        "h_bucket",
+        "h_count",
+        "h_sum",
+        "s",
+        "s_count",
+    ]
     assert names('{job=~"default|",__name__!=""} == 0', START + 0.5) == ["o_total", "p_total"]
     assert found('histogram_count(h{job="nhcb"}) == 0', START + 0.5)
-    assert names('last_over_time({job="text",__name__=~".*_created"}[5m])', time.time()) == ["g_created"]
+    assert names('last_over_time({job="text",__name__=~".*_created"}[5m])', time.time()) == [
+        "g_created"
+    ]
     assert found('max_over_time(scrape_samples_scraped{job="text"}[5m]) == 8', time.time())

@@ -1,6 +1,7 @@
 """The three replicas of deploy/kubernetes without a Kubernetes: each pod is a network namespace with an address of its own, the tree
 of the image as its read-only root, the ConfigMap and its volume mounted, user 65534, and exactly the arguments that kustomize
 renders. A name server gives the names of the headless service, as CoreDNS would, and a pod that starts again has a new address."""
+
 import base64
 import dataclasses
 import os
@@ -29,6 +30,7 @@ NOBODY = 65534
 @dataclasses.dataclass
 class Workload:
     """How somebody starts the image."""
+
     argv: list
     volume: str
     name: str = "pod"
@@ -48,9 +50,19 @@ def of_the_manifests():
         skip_missing("kubectl")
     stateful, container = only(documents, "StatefulSet"), container_of(documents)
     mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
-    return Workload(["/bin/alertmanager", *container["args"]], mounts["data"], stateful["metadata"]["name"], stateful["spec"]["serviceName"],
-                    stateful["spec"]["replicas"], config=mounts["config"] + "/tocsin.yml", probe=container["readinessProbe"]["httpGet"]["path"],
-                    files={f"{mounts['keys']}/{k}": base64.b64decode(v).decode() for k, v in only(documents, "Secret")["data"].items()})
+    return Workload(
+        ["/bin/alertmanager", *container["args"]],
+        mounts["data"],
+        stateful["metadata"]["name"],
+        stateful["spec"]["serviceName"],
+        stateful["spec"]["replicas"],
+        config=mounts["config"] + "/tocsin.yml",
+        probe=container["readinessProbe"]["httpGet"]["path"],
+        files={
+            f"{mounts['keys']}/{k}": base64.b64decode(v).decode()
+            for k, v in only(documents, "Secret")["data"].items()
+        },
+    )
 
 
 def image():
@@ -66,10 +78,20 @@ class Pod:
 
     def __init__(self, kube, ordinal):
         self.kube, self.workload, self.name = kube, kube.workload, f"{kube.workload.name}-{ordinal}"
-        self.ordinal, self.address, self.process, self.volume, self.place = ordinal, None, None, scratch(), scratch()
+        self.ordinal, self.address, self.process, self.volume, self.place = (
+            ordinal,
+            None,
+            None,
+            scratch(),
+            scratch(),
+        )
         self.host = f"{self.name}.{self.workload.service}.{DOMAIN}"
         folder = os.stat(kube.image + self.workload.volume)
-        mode, *owner = (0o770, 0, self.workload.user[1]) if self.workload.fs_group else (folder.st_mode, folder.st_uid, folder.st_gid)
+        mode, *owner = (
+            (0o770, 0, self.workload.user[1])
+            if self.workload.fs_group
+            else (folder.st_mode, folder.st_uid, folder.st_gid)
+        )
         os.chown(self.volume, *owner)
         os.chmod(self.volume, mode)
 
@@ -92,27 +114,46 @@ class Pod:
         self.address = f"{self.kube.net.net}.{20 + self.kube.addresses}"
         self.kube.net.give(self.ordinal, self.address)
         self.kube.records[self.host] = [self.address]
-        argv = [a.replace("$(POD_IP)", self.address).replace("$(POD_NAME)", self.name) for a in self.workload.argv]
+        argv = [
+            a.replace("$(POD_IP)", self.address).replace("$(POD_NAME)", self.name)
+            for a in self.workload.argv
+        ]
         of_image = dict(pair.split("=") for pair in stage("tree")["ENV"].split())
-        self.process = Process(argv, name=self.name, preexec=lambda: self.inside(read_only),
-                               env={**of_image, "POD_IP": self.address, "POD_NAME": self.name, "HOSTNAME": self.name})
+        self.process = Process(
+            argv,
+            name=self.name,
+            preexec=lambda: self.inside(read_only),
+            env={**of_image, "POD_IP": self.address, "POD_NAME": self.name, "HOSTNAME": self.name},
+        )
 
     def execute(self, *argv):
         """kubectl exec"""
-        done = subprocess.run(argv, preexec_fn=self.inside, env={"PATH": "/usr/bin:/bin"}, capture_output=True, text=True, timeout=120)
+        done = subprocess.run(
+            argv,
+            preexec_fn=self.inside,
+            env={"PATH": "/usr/bin:/bin"},
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
         assert done.returncode == 0, (argv, done.stderr)
         return done.stdout
 
     def ready(self):
         assert self.process.alive(), self.process.output()[-2000:]
-        return call(self.workload.port, "GET", self.workload.probe, host=self.address, timeout=2)[0] == 200
+        return (
+            call(self.workload.port, "GET", self.workload.probe, host=self.address, timeout=2)[0]
+            == 200
+        )
 
     def stop(self):
         assert self.process.stop(60) == 0, self.process.output()[-2000:]
         del self.kube.records[self.host]
 
     def ask(self, method, path, body=None, timeout=30):
-        status, _, answer = call(self.workload.port, method, path, body, host=self.address, timeout=timeout)
+        status, _, answer = call(
+            self.workload.port, method, path, body, host=self.address, timeout=timeout
+        )
         assert status == 200, (self.name, path, status, answer[:200])
         return json.loads(answer) if answer else None
 
@@ -133,7 +174,10 @@ class Kube:
             self.put(workload.config, self.config)
         for path, text in workload.files.items():
             self.put(path, text)
-        self.put("/etc/resolv.conf", f"search {DOMAIN} svc.cluster.local cluster.local\nnameserver {net}.1\noptions ndots:5\n")
+        self.put(
+            "/etc/resolv.conf",
+            f"search {DOMAIN} svc.cluster.local cluster.local\nnameserver {net}.1\noptions ndots:5\n",
+        )
         self.put("/etc/hosts", "127.0.0.1 localhost\n")
         self.pods = [Pod(self, i) for i in range(workload.replicas)]
         try:
@@ -157,14 +201,19 @@ class Kube:
 
     def whole(self, states=("ready",)):
         for pod in self.pods:
+
             def sees_all(pod=pod):
                 status = pod.ask("GET", "/api/v2/status")["cluster"]
-                return status["status"] in states and {p["address"] for p in status["peers"]} == \
-                    {f"{p.address}:9094" for p in self.pods}
+                return status["status"] in states and {p["address"] for p in status["peers"]} == {
+                    f"{p.address}:9094" for p in self.pods
+                }
+
             wait_for(f"{pod.name} sees every pod at its address", sees_all, 150, 0.1)
 
     def heard(self):
-        return Counter(b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == "firing")
+        return Counter(
+            b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == "firing"
+        )
 
     def end(self):
         for pod in self.pods:
@@ -185,7 +234,12 @@ class Flow:
     def send(self, names, started):
         for pod in self.kube.pods:
             try:
-                pod.ask("POST", "/api/v2/alerts", [alert(n, starts=started[n], ends=time.time() + 60) for n in names], timeout=3)
+                pod.ask(
+                    "POST",
+                    "/api/v2/alerts",
+                    [alert(n, starts=started[n], ends=time.time() + 60) for n in names],
+                    timeout=3,
+                )
             except (OSError, AssertionError, http.client.HTTPException):
                 pass  # that pod is away
 
@@ -210,7 +264,11 @@ def test_the_replicas_find_each_other_by_name_and_say_each_thing_once():
         kube.whole()
         first = kube.pods[0].ask("POST", "/api/v2/silences", silence({"quiet": "yes"}))["silenceID"]
         for pod in kube.pods:
-            wait_for("the silence is everywhere", lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{first}"), 10)
+            wait_for(
+                "the silence is everywhere",
+                lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{first}"),
+                10,
+            )
         names = [f"once{i}" for i in range(20)]
         for pod in kube.pods:
             pod.ask("POST", "/api/v2/alerts", [alert(n) for n in names])
@@ -225,7 +283,9 @@ def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
-        kept = kube.pods[0].ask("POST", "/api/v2/silences", silence({"kept": "over the restart"}))["silenceID"]
+        kept = kube.pods[0].ask("POST", "/api/v2/silences", silence({"kept": "over the restart"}))[
+            "silenceID"
+        ]
         flow = Flow(kube)
         wait_for("the flow is heard", lambda: len(kube.heard()) >= 4, 30)
         for pod in reversed(kube.pods):
@@ -233,7 +293,9 @@ def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
             pod.stop()
             pod.start()
             wait_for(f"{pod.name} is ready", pod.ready, 60)
-            wait_for("alerts went on meanwhile", lambda before=before: len(flow.names) >= before + 4, 30)
+            wait_for(
+                "alerts went on meanwhile", lambda before=before: len(flow.names) >= before + 4, 30
+            )
         kube.whole()
         wait_for("more after it", lambda n=len(flow.names): len(flow.names) >= n + 10, 30)
         flow.stop()
@@ -243,6 +305,8 @@ def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
         assert not twice, f"of {len(flow.names)} twice: {twice}"
         for pod in kube.pods:
             assert pod.ask("GET", f"/api/v2/silence/{kept}")["status"]["state"] == "active"
-        print(f"     {len(flow.names)} groups over the restart of {len(kube.pods)} pods, each said once")
+        print(
+            f"     {len(flow.names)} groups over the restart of {len(kube.pods)} pods, each said once"
+        )
     finally:
         kube.end()

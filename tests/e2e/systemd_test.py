@@ -1,5 +1,6 @@
 """docs/install/debian.md on systems that are booted, with their own systemd, journal, Alertmanager and Prometheus. Needs systemd-nspawn.
 With --dist FOLDER it is the package of that release."""
+
 import contextlib
 import re
 
@@ -32,7 +33,19 @@ class Machine(System):
 
     def run(self, *argv):
         first = text_of(self.group + "/payload/init.scope/cgroup.procs").partition("\n")[0]
-        code, out, err = run(["nsenter", "--all", "--target", first, "env", "-i", *map("=".join, CLEAN.items()), *argv], timeout=600)
+        code, out, err = run(
+            [
+                "nsenter",
+                "--all",
+                "--target",
+                first,
+                "env",
+                "-i",
+                *map("=".join, CLEAN.items()),
+                *argv,
+            ],
+            timeout=600,
+        )
         return code, out + err
 
     def type(self, line):
@@ -44,14 +57,22 @@ class Machine(System):
             status, _, answer = call(port, "POST" if body else "GET", path, body, host=NET + ".10")
             assert status == 200, (status, answer[:200])
             return answer or b"null"
+
         return json.loads(wait_for(path, answered, 120, 0.2))
 
     def show(self, unit, what):
         return self.must("systemctl", "show", "--value", "--property=" + what, unit).strip()
 
     def runs(self, unit, program):
-        wait_for(f"{unit} runs {program}",
-                 lambda: self.must("readlink", f"/proc/{self.show(unit, 'MainPID')}/exe") == f"/usr/bin/{program}\n", 60, 0.2)
+        wait_for(
+            f"{unit} runs {program}",
+            lambda: (
+                self.must("readlink", f"/proc/{self.show(unit, 'MainPID')}/exe")
+                == f"/usr/bin/{program}\n"
+            ),
+            60,
+            0.2,
+        )
 
     def heard(self):
         return [body["groupLabels"]["alertname"] for body in self.sink.bodies()]
@@ -76,11 +97,18 @@ def cgroup():
     mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"])[1].strip()
     if not os.access(mounted, os.W_OK):
         pytest.skip("no cgroups of one's own here")
-    folder = tempfile.mkdtemp(prefix="tocsin-", dir=mounted + re.search(r"^0::(.*)", text_of("/proc/self/cgroup"), re.M)[1])
+    folder = tempfile.mkdtemp(
+        prefix="tocsin-",
+        dir=mounted + re.search(r"^0::(.*)", text_of("/proc/self/cgroup"), re.M)[1],
+    )
     try:
         yield folder
     finally:
-        wait_for("its processes have ended", lambda: "populated 0" in text_of(folder + "/cgroup.events"), 60)
+        wait_for(
+            "its processes have ended",
+            lambda: "populated 0" in text_of(folder + "/cgroup.events"),
+            60,
+        )
         for below, _, _ in os.walk(folder, topdown=False):
             os.rmdir(below)
 
@@ -93,16 +121,34 @@ def booted(name):
     system.must("systemctl", "disable", "prometheus", OLD)
     shutil.copy(package(), system.root + "/tocsin.deb")
     with contextlib.closing(Network(NET, 1)) as net, cgroup() as group:
+
         def inside():
             enter(net.spaces[0])
             System(group).write("/cgroup.procs", "0")
-        nspawn = Process([*APART, "systemd-nspawn", "--boot", "--directory=" + system.root, "--register=no",
-                          "--keep-unit", "--link-journal=no",
-                          "--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"],
-                         name="boot", preexec=inside, env={"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
+
+        nspawn = Process(
+            [
+                *APART,
+                "systemd-nspawn",
+                "--boot",
+                "--directory=" + system.root,
+                "--register=no",
+                "--keep-unit",
+                "--link-journal=no",
+                "--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self",
+            ],
+            name="boot",
+            preexec=inside,
+            env={"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+        )
         machine = Machine(system.root, group)
         try:
-            wait_for("the boot", lambda: machine.must("systemctl", "is-active", "multi-user.target"), 120, 0.5)
+            wait_for(
+                "the boot",
+                lambda: machine.must("systemctl", "is-active", "multi-user.target"),
+                120,
+                0.5,
+            )
             machine.install("/tocsin.deb")
             yield machine
         except AssertionError as e:
@@ -117,22 +163,40 @@ def test_the_unit_serves_in_its_sandbox(name):
         assert m.show("tocsin", "ActiveState") == "inactive", "the package starts nothing"
         m.type("systemctl enable --now tocsin")
         m.silence("kept")
-        wait_for("all of the sandbox", lambda: "landlock=true seccomp=true" in m.must("journalctl", "-u", "tocsin"), 60, 0.2)
+        wait_for(
+            "all of the sandbox",
+            lambda: "landlock=true seccomp=true" in m.must("journalctl", "-u", "tocsin"),
+            60,
+            0.2,
+        )
 
         m.write("/etc/tocsin/tocsin.yml", "route: {receiver: nobody}\n")
         m.must("systemctl", "reload", "tocsin")
-        wait_for("the error is among the warnings", lambda: "nobody" in m.type("journalctl -u tocsin -p warning"), 60, 0.2)
+        wait_for(
+            "the error is among the warnings",
+            lambda: "nobody" in m.type("journalctl -u tocsin -p warning"),
+            60,
+            0.2,
+        )
         assert "Listening" not in m.type("journalctl -u tocsin -p warning")
 
         m.write("/FILE", "secret")
         m.type("chgrp tocsin-files FILE; chmod 640 FILE")
-        m.write("/etc/tocsin/tocsin.yml", CONFIG.format(url=m.sink.url, http="{bearer_token_file: /FILE}") + SCRAPES % 9093)
+        m.write(
+            "/etc/tocsin/tocsin.yml",
+            CONFIG.format(url=m.sink.url, http="{bearer_token_file: /FILE}") + SCRAPES % 9093,
+        )
         m.install("--reinstall", "/tocsin.deb")  # restarts it
         m.fire("first")
         assert m.sink.calls[0][2]["Authorization"] == "Bearer secret"
         wait_for("a scrape", lambda: m.query("up==1", 9093), 60, 0.2)
         fed = m.show("tocsin", "WatchdogTimestampMonotonic")
-        wait_for("the watchdog is fed", lambda: m.show("tocsin", "WatchdogTimestampMonotonic") != fed, 60, 0.5)
+        wait_for(
+            "the watchdog is fed",
+            lambda: m.show("tocsin", "WatchdogTimestampMonotonic") != fed,
+            60,
+            0.5,
+        )
         assert m.show("tocsin", "NRestarts") == "0"
 
         m.must("kill", "-KILL", m.show("tocsin", "MainPID"))
@@ -148,7 +212,10 @@ def test_the_unit_takes_the_old_arguments_and_folder(name):
         m.must("systemctl", "start", OLD)
         m.silence("before")
         m.must("systemctl", "stop", OLD)
-        m.write("/etc/default/tocsin", 'ARGS="--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager"\n')
+        m.write(
+            "/etc/default/tocsin",
+            'ARGS="--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager"\n',
+        )
         m.write("/etc/systemd/system/tocsin.service.d/override.conf", blocks(PAGE, "text")[0])
         m.type("systemctl enable --now tocsin")
         m.silence("meanwhile")
@@ -173,9 +240,16 @@ def test_alertmanager_is_taken_over_and_given_back(name):
         m.runs(OLD, OLD)
         m.fire("first", "second")
         m.fire("third")
-        assert m.silences() == ["before", "meanwhile"] and m.heard() == ["first", "second", "third"], m.heard()
+        assert m.silences() == ["before", "meanwhile"] and m.heard() == [
+            "first",
+            "second",
+            "third",
+        ], m.heard()
 
-        m.write("/usr/local/bin/broken", '#!/bin/sh\ncase "$*" in *--config.check) ;; *) exit 1 ;; esac\n')
+        m.write(
+            "/usr/local/bin/broken",
+            '#!/bin/sh\ncase "$*" in *--config.check) ;; *) exit 1 ;; esac\n',
+        )
         m.must("install", "/usr/local/bin/broken", "/usr/bin/tocsin")
         code, said = m.run("tocsin-takeover", OLD)
         assert code == 1 and "the old program was started again" in said, said
@@ -185,13 +259,17 @@ def test_alertmanager_is_taken_over_and_given_back(name):
 @each_system
 def test_prometheus_is_taken_over_until_the_package_is_removed(name):
     with booted(name) as m:
+
         def scraped():
             """The moment of a new sample."""
             since = time.time()
-            return wait_for("a scrape", lambda: m.query(f"timestamp(up)>{since}", 9090), 120, 0.3)[0]["value"][1]
+            return wait_for("a scrape", lambda: m.query(f"timestamp(up)>{since}", 9090), 120, 0.3)[
+                0
+            ]["value"][1]
 
         def has(moment):
             return m.query(f"timestamp(up)&time={moment}", 9090)[0]["value"][1] == moment
+
         m.must("tocsin", "--config.check", "--config.file=/etc/prometheus/prometheus.yml")
         m.write("/etc/prometheus/prometheus.yml", SCRAPES % 9090)
         m.must("systemctl", "start", "prometheus")

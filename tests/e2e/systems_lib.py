@@ -1,5 +1,6 @@
 """Fresh systems of the distributions that the package is for. Tests are skipped without root, debootstrap or a package mirror.
 What was fetched is kept in build/systems, and a test gets a copy."""
+
 import fcntl
 import glob
 import re
@@ -9,14 +10,33 @@ import pytest
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
 
-SUITES = {"debian_12": "bookworm", "debian_13": "trixie", "ubuntu_24_04": "noble", "ubuntu_26_04": "resolute"}
+SUITES = {
+    "debian_12": "bookworm",
+    "debian_13": "trixie",
+    "ubuntu_24_04": "noble",
+    "ubuntu_26_04": "resolute",
+}
 KEPT = os.path.join(ROOT, "build", "systems")
 SOURCES = "/etc/apt/sources.list.d/debian.sources"
-CLEAN = {"HOME": "/root", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
+CLEAN = {
+    "HOME": "/root",
+    "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+    "DEBIAN_FRONTEND": "noninteractive",
+    "LC_ALL": "C.UTF-8",
+}
 # For container engines: what follows has its cgroup as the root of a unified hierarchy, whichever kind the machine has mounted, and its
 # processes, mounts and /run end with it.
-APART = ["unshare", "--cgroup", "--pid", "--mount-proc", "--kill-child", "sh", "-ec",
-         'umount -l /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; mount -t tmpfs none /run; "$@"; exit', "sh"]
+APART = [
+    "unshare",
+    "--cgroup",
+    "--pid",
+    "--mount-proc",
+    "--kill-child",
+    "sh",
+    "-ec",
+    'umount -l /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; mount -t tmpfs none /run; "$@"; exit',
+    "sh",
+]
 
 
 class System:
@@ -36,7 +56,15 @@ class System:
         os.chdir("/")
 
     def run(self, *argv):
-        done = subprocess.run(argv, preexec_fn=self.inside, env=CLEAN, capture_output=True, text=True, timeout=900, stdin=subprocess.DEVNULL)
+        done = subprocess.run(
+            argv,
+            preexec_fn=self.inside,
+            env=CLEAN,
+            capture_output=True,
+            text=True,
+            timeout=900,
+            stdin=subprocess.DEVNULL,
+        )
         return done.returncode, done.stdout + done.stderr
 
     def must(self, *argv):
@@ -55,7 +83,16 @@ class System:
             pytest.skip("apt-get update: " + said[-200:].strip())
 
     def install(self, *packages):
-        self.must("apt-get", "install", "-y", "-qq", "--no-install-recommends", "-o", "Dpkg::Options::=--force-unsafe-io", *packages)
+        self.must(
+            "apt-get",
+            "install",
+            "-y",
+            "-qq",
+            "--no-install-recommends",
+            "-o",
+            "Dpkg::Options::=--force-unsafe-io",
+            *packages,
+        )
 
 
 def kept(name, make):
@@ -87,13 +124,32 @@ def bootstrap(name, root):
         sources = f.read()
     ubuntu = name.startswith("ubuntu")
     # Debian has not Ubuntu's keys, hence TLS; and one script serves all its releases, also those that debootstrap has not heard of.
-    origin = ["https://" + ubuntu_mirror(), "gutsy"] if ubuntu else [sources.split("URIs:")[1].split()[0]]
-    done = subprocess.run(["debootstrap", "--variant=minbase", "--include=ca-certificates", SUITES[name], root, *origin],
-                          preexec_fn=own_mounts, capture_output=True, text=True, timeout=1800)
+    origin = (
+        ["https://" + ubuntu_mirror(), "gutsy"]
+        if ubuntu
+        else [sources.split("URIs:")[1].split()[0]]
+    )
+    done = subprocess.run(
+        [
+            "debootstrap",
+            "--variant=minbase",
+            "--include=ca-certificates",
+            SUITES[name],
+            root,
+            *origin,
+        ],
+        preexec_fn=own_mounts,
+        capture_output=True,
+        text=True,
+        timeout=1800,
+    )
     if done.returncode != 0:
         pytest.skip("debootstrap: " + (done.stdout + done.stderr)[-200:].strip())
     system = System(root)
-    system.write("/etc/apt/sources.list", f"deb http://{ubuntu_mirror()} {SUITES[name]} main universe\n" if ubuntu else "")
+    system.write(
+        "/etc/apt/sources.list",
+        f"deb http://{ubuntu_mirror()} {SUITES[name]} main universe\n" if ubuntu else "",
+    )
     if not ubuntu:
         system.write(SOURCES, sources.replace(SUITES["debian_12"], SUITES[name]))
     for path in glob.glob("/etc/apt/apt.conf.d/99*"):
@@ -113,6 +169,7 @@ def fresh(name, *packages):
         system.install(*packages)
         system.must("apt-get", "clean")
         os.remove(root + "/usr/sbin/policy-rc.d")
+
     return kept("+".join((name, *packages)), add) if packages else base
 
 

@@ -1,6 +1,7 @@
 """tocsin-takeover puts tocsin in place of Debian's Alertmanager service, and back. systemd_test boots systems for that; here a stand-in
 does with the unit, its drop-ins and its environment file what `systemctl restart` does.
 /etc and /var/lib are the test's own."""
+
 import shutil
 
 import pytest
@@ -40,16 +41,33 @@ class Machine:
         if not os.path.exists(UNIT):
             skip_missing("Debian's prometheus-alertmanager package")
         self.root, self.port = scratch(), free_port()
-        for folder in ("bin", "etc/default", "etc/prometheus", "etc/systemd/system", "data/prometheus/alertmanager"):
+        for folder in (
+            "bin",
+            "etc/default",
+            "etc/prometheus",
+            "etc/systemd/system",
+            "data/prometheus/alertmanager",
+        ):
             os.makedirs(os.path.join(self.root, folder))
         for name in ("passwd", "group", "nsswitch.conf", "hosts", "ld.so.cache"):
             shutil.copy("/etc/" + name, os.path.join(self.root, "etc"))
         self.write("etc/prometheus/alertmanager.yml", config)
-        self.write("etc/default/prometheus-alertmanager", f'ARGS="--web.listen-address=127.0.0.1:{self.port} --cluster.listen-address="\n')
-        self.write("bin/systemctl", SYSTEMCTL.replace("UNIT", UNIT).replace("PROGRAM", "'" + require_program("prometheus-alertmanager") + "'"))
+        self.write(
+            "etc/default/prometheus-alertmanager",
+            f'ARGS="--web.listen-address=127.0.0.1:{self.port} --cluster.listen-address="\n',
+        )
+        self.write(
+            "bin/systemctl",
+            SYSTEMCTL.replace("UNIT", UNIT).replace(
+                "PROGRAM", "'" + require_program("prometheus-alertmanager") + "'"
+            ),
+        )
         os.chmod(os.path.join(self.root, "bin/systemctl"), 0o755)
         os.symlink(os.path.abspath(TOCSIN), os.path.join(self.root, "bin/tocsin"))
-        shutil.copy(os.path.join(ROOT, "deploy/debian/takeover"), os.path.join(self.root, "bin/tocsin-takeover"))
+        shutil.copy(
+            os.path.join(ROOT, "deploy/debian/takeover"),
+            os.path.join(self.root, "bin/tocsin-takeover"),
+        )
 
     def write(self, path, text):
         with open(os.path.join(self.root, path), "w", encoding="utf-8") as f:
@@ -60,9 +78,18 @@ class Machine:
             own_mounts()
             bind(os.path.join(self.root, "etc"), "/etc")
             bind(os.path.join(self.root, "data"), "/var/lib")
-        with open(os.path.join(self.root, "said"), "w+", encoding="utf-8") as said: # a pipe would be held by what is started
-            code = subprocess.run(argv, preexec_fn=inside, stdout=said, stderr=subprocess.STDOUT, timeout=60,
-                                  env={"PATH": os.path.join(self.root, "bin") + ":/usr/sbin:/usr/bin:/sbin:/bin"}).returncode
+
+        with open(
+            os.path.join(self.root, "said"), "w+", encoding="utf-8"
+        ) as said:  # a pipe would be held by what is started
+            code = subprocess.run(
+                argv,
+                preexec_fn=inside,
+                stdout=said,
+                stderr=subprocess.STDOUT,
+                timeout=60,
+                env={"PATH": os.path.join(self.root, "bin") + ":/usr/sbin:/usr/bin:/sbin:/bin"},
+            ).returncode
             said.seek(0)
             return code, said.read()
 
@@ -80,12 +107,28 @@ class Machine:
         return json.loads(call(self.port, "GET", "/api/v2/status")[2])["versionInfo"]["version"]
 
     def silence(self, comment):
-        body = {"matchers": [{"name": "a", "value": comment, "isRegex": False}], "startsAt": "2020-01-01T00:00:00Z",
-                "endsAt": "2099-01-01T00:00:00Z", "createdBy": "t", "comment": comment}
-        assert call(self.port, "POST", "/api/v2/silences", json.dumps(body), {"Content-Type": "application/json"})[0] == 200
+        body = {
+            "matchers": [{"name": "a", "value": comment, "isRegex": False}],
+            "startsAt": "2020-01-01T00:00:00Z",
+            "endsAt": "2099-01-01T00:00:00Z",
+            "createdBy": "t",
+            "comment": comment,
+        }
+        assert (
+            call(
+                self.port,
+                "POST",
+                "/api/v2/silences",
+                json.dumps(body),
+                {"Content-Type": "application/json"},
+            )[0]
+            == 200
+        )
 
     def silences(self):
-        return sorted(s["comment"] for s in json.loads(call(self.port, "GET", "/api/v2/silences")[2]))
+        return sorted(
+            s["comment"] for s in json.loads(call(self.port, "GET", "/api/v2/silences")[2])
+        )
 
     def stop(self):
         with open(os.path.join(self.root, "bin/pid"), encoding="utf-8") as f:
@@ -106,7 +149,10 @@ def test_silences_go_there_and_back():
         code, said = m.takeover("--back", "prometheus-alertmanager")
         assert code == 0, said
         m.until_ready()
-        assert m.version() == old and m.silences() == ["before", "meanwhile"], (m.version(), m.silences())
+        assert m.version() == old and m.silences() == ["before", "meanwhile"], (
+            m.version(),
+            m.silences(),
+        )
         assert os.listdir(os.path.join(m.root, "etc/systemd/system")) == []
     finally:
         m.stop()
@@ -130,7 +176,10 @@ def test_the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
     os.mkdir(os.path.join(m.root, dropins))
     m.write("etc/prometheus/mine.yml", "route: {receiver: mine}\nreceivers: [{name: mine}]\n")
-    m.write(dropins + "/user.conf", f"[Service]\nExecStart=\nExecStart={PEER} --config.file=/etc/prometheus/mine.yml $ARGS\n")
+    m.write(
+        dropins + "/user.conf",
+        f"[Service]\nExecStart=\nExecStart={PEER} --config.file=/etc/prometheus/mine.yml $ARGS\n",
+    )
     m.start()
     try:
         old = m.version()

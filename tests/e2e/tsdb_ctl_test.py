@@ -1,17 +1,29 @@
 """tocsinctl tsdb beside promtool tsdb: the same verbs over the same directories print the same."""
+
 import re
 
 from tsdb_lib import *
 
 TEXT = "".join(
     ["# HELP a some help\n# TYPE a counter\n"]
-    + [f'a_total{{i="{i}",job="j{i % 3}",path="/x\\"y\\\\{i % 2}"}} {k * (i + 1)} {1700000000 + k * 60}\n'
-       for i in range(7) for k in range(300)]
+    + [
+        f'a_total{{i="{i}",job="j{i % 3}",path="/x\\"y\\\\{i % 2}"}} {k * (i + 1)} {1700000000 + k * 60}\n'
+        for i in range(7)
+        for k in range(300)
+    ]
     + ["# TYPE h histogram\n"]
-    + [f'h_bucket{{le="{le}"}} {k * (2 if le == "+Inf" else 1)} {1700000000 + k * 60}\n' for k in range(300) for le in ("0.5", "+Inf")]
+    + [
+        f'h_bucket{{le="{le}"}} {k * (2 if le == "+Inf" else 1)} {1700000000 + k * 60}\n'
+        for k in range(300)
+        for le in ("0.5", "+Inf")
+    ]
     + ["# TYPE g gauge\n"]
-    + [f'g {("NaN", "+Inf", "-Inf", "1e300", "0.1", "-3")[k % 6]} {1700000000 + k * 60}\n' for k in range(300)]
-    + ["# EOF\n"])
+    + [
+        f"g {('NaN', '+Inf', '-Inf', '1e300', '0.1', '-3')[k % 6]} {1700000000 + k * 60}\n"
+        for k in range(300)
+    ]
+    + ["# EOF\n"]
+)
 
 
 def ctl(*words):
@@ -27,7 +39,10 @@ def directories():
     with open(text, "w", encoding="utf-8") as f:
         f.write(TEXT)
     theirs, ours = folder + "/theirs", folder + "/ours"
-    printed = promtool("create-blocks-from", "openmetrics", text, theirs), ctl("create-blocks-from", "openmetrics", text, ours)
+    printed = (
+        promtool("create-blocks-from", "openmetrics", text, theirs),
+        ctl("create-blocks-from", "openmetrics", text, ours),
+    )
     os.makedirs(theirs + "/wal")
     return theirs, ours, printed
 
@@ -43,19 +58,30 @@ def test_imports_make_the_same_blocks():
 
 def test_lists_and_dumps_are_the_same():
     theirs, _, _ = directories()
-    for words in (["list"], ["list", "-r"], ["dump"], ["dump", "--min-time=1700003000000", "--max-time=1700004000000"],
-                  ["dump", '--match={i="1"}'], ["dump", '--match={__name__=~"g|h.*"}']):
+    for words in (
+        ["list"],
+        ["list", "-r"],
+        ["dump"],
+        ["dump", "--min-time=1700003000000", "--max-time=1700004000000"],
+        ["dump", '--match={i="1"}'],
+        ["dump", '--match={__name__=~"g|h.*"}'],
+    ):
         assert promtool(*words, theirs) == ctl(*words, theirs), words
 
 
 def test_analyses_count_the_same():
     theirs, _, _ = directories()
     for words in (["analyze"], ["analyze", "--limit=100"]):
-        want, got = ([normal(s) for s in re.split(r"\n\n", out)] for out in (promtool(*words, theirs), ctl(*words, theirs)))
+        want, got = (
+            [normal(s) for s in re.split(r"\n\n", out)]
+            for out in (promtool(*words, theirs), ctl(*words, theirs))
+        )
         if words == ["analyze", "--limit=100"]:
-            assert want[:len(got)] == got, (want, got)
+            assert want[: len(got)] == got, (want, got)
         else:  # promtool shows equal counts in any order, and cuts the list there
-            assert [[x[0] for x in s] for s in want[:len(got)]] == [[x[0] for x in s] for s in got], (want, got)
+            assert [[x[0] for x in s] for s in want[: len(got)]] == [
+                [x[0] for x in s] for s in got
+            ], (want, got)
 
 
 def normal(section):
@@ -89,8 +115,11 @@ def test_import_handles_distant_and_negative_times():
         f.write("a 1 -9e9\na 2 -5\na 3 9e15\nb 4 -6\n# EOF\n")
     ctl("create-blocks-from", "openmetrics", folder + "/in.om", folder + "/out")
     assert ctl("dump", folder + "/out").splitlines() == [
-        '{__name__="a"} 1 -9000000000000', '{__name__="a"} 2 -5000', '{__name__="a"} 3 9000000000000000000',
-        '{__name__="b"} 4 -6000']
+        '{__name__="a"} 1 -9000000000000',
+        '{__name__="a"} 2 -5000',
+        '{__name__="a"} 3 9000000000000000000',
+        '{__name__="b"} 4 -6000',
+    ]
 
 
 def test_import_error_names_the_line():
@@ -106,7 +135,11 @@ def test_an_import_may_be_of_any_size():
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1\n")
         f.truncate(1 << 30)
-    done = subprocess.run([TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", path, path + ".out"], capture_output=True, text=True)
+    done = subprocess.run(
+        [TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", path, path + ".out"],
+        capture_output=True,
+        text=True,
+    )
     assert "expected timestamp" in done.stderr, done.stderr
 
 
@@ -115,5 +148,12 @@ def test_bench_write_says_how_fast():
     with open(folder + "/metrics.json", "w", encoding="utf-8") as f:
         for i in range(300):
             f.write(json.dumps({"__name__": "m", "i": str(i)}) + "\n")
-    out = ctl("bench", "write", f"--out={folder}/out", "--metrics=300", "--scrapes=50", folder + "/metrics.json")
+    out = ctl(
+        "bench",
+        "write",
+        f"--out={folder}/out",
+        "--metrics=300",
+        "--scrapes=50",
+        folder + "/metrics.json",
+    )
     assert " > total samples: 15000\n" in out and " > samples/sec: " in out, out

@@ -1,4 +1,5 @@
 """What the end-to-end tests of the store share: the peers, and what a store says of itself."""
+
 import json
 import os
 import struct
@@ -7,20 +8,37 @@ import urllib.parse
 
 from harness import *
 
-FLAGS = ["--storage.tsdb.retention.time=100y", "--web.enable-remote-write-receiver", "--web.enable-admin-api",
-         "--enable-feature=native-histograms", "--log.level=warn"]
+FLAGS = [
+    "--storage.tsdb.retention.time=100y",
+    "--web.enable-remote-write-receiver",
+    "--web.enable-admin-api",
+    "--enable-feature=native-histograms",
+    "--log.level=warn",
+]
 
 
 class Store(Process):
     """tocsin or prometheus over a data directory."""
 
-    def __init__(self, binary, data, config="global: {}\n", port=None, extra=(), prefix=(), deadline=60):
+    def __init__(
+        self, binary, data, config="global: {}\n", port=None, extra=(), prefix=(), deadline=60
+    ):
         self.data, self.port = data, port or free_port()
         self.config = path = os.path.join(scratch(), "prometheus.yml")
         with open(path, "w", encoding="utf-8") as f:
             f.write(config)
-        super().__init__([*prefix, binary, f"--config.file={path}", f"--storage.tsdb.path={data}",
-                          f"--web.listen-address=127.0.0.1:{self.port}", *FLAGS, *extra], name=os.path.basename(binary))
+        super().__init__(
+            [
+                *prefix,
+                binary,
+                f"--config.file={path}",
+                f"--storage.tsdb.path={data}",
+                f"--web.listen-address=127.0.0.1:{self.port}",
+                *FLAGS,
+                *extra,
+            ],
+            name=os.path.basename(binary),
+        )
         wait_for(f"{self.name} to be ready", self.ready, deadline)
 
     def ready(self):
@@ -28,17 +46,25 @@ class Store(Process):
         return call(self.port, "GET", "/-/ready")[0] == 200
 
     def get(self, path, **params):
-        return get_json(self.port, path + "?" + urllib.parse.urlencode(params, doseq=True), timeout=60)["data"]
+        return get_json(
+            self.port, path + "?" + urllib.parse.urlencode(params, doseq=True), timeout=60
+        )["data"]
 
     def samples(self, selector, at, seconds):
         """{labels: {time: value}} of floats in (at - seconds, at]."""
         found = self.get("/api/v1/query", query=f"{selector}[{seconds}s]", time=at)["result"]
-        return {json.dumps(s["metric"], sort_keys=True): {t: v for t, v in s.get("values", [])} for s in found}
+        return {
+            json.dumps(s["metric"], sort_keys=True): {t: v for t, v in s.get("values", [])}
+            for s in found
+        }
 
     def everything(self, selector='{__name__!=""}', at=4102444800, seconds=4000000000):
         """All floats and histograms of all time, one series at a time being enough for histograms."""
         found = self.get("/api/v1/query", query=f"{selector}[{seconds}s]", time=at)["result"]
-        return {json.dumps(s["metric"], sort_keys=True): (s.get("values", []), s.get("histograms", [])) for s in found}
+        return {
+            json.dumps(s["metric"], sort_keys=True): (s.get("values", []), s.get("histograms", []))
+            for s in found
+        }
 
 
 def promtool(*words):
@@ -62,10 +88,11 @@ def metric(port, name):
 
 # ---- remote write 1.0, as bytes ----
 
+
 def _varint(v):
     out, v = bytearray(), v & (1 << 64) - 1
     while v >= 0x80:
-        out.append(v & 0x7f | 0x80)
+        out.append(v & 0x7F | 0x80)
         v >>= 7
     return bytes(out) + bytes([v])
 
@@ -105,22 +132,40 @@ def write_request(series, trace=None, times=1):
     """series: [(labels, [(t in ms, float or histogram)])]; trace: what an exemplar beside each sample leads to; times: of each series"""
     out = b""
     for labels, samples in series:
-        one = b"".join(_field(1, _field(1, k.encode()) + _field(2, v.encode())) for k, v in sorted(labels.items()))
+        one = b"".join(
+            _field(1, _field(1, k.encode()) + _field(2, v.encode()))
+            for k, v in sorted(labels.items())
+        )
         for t, v in samples:
-            one += _field(4, _histogram(t, v)) if isinstance(v, tuple) else _field(2, _double(1, v) + _number(2, _varint(t)))
+            one += (
+                _field(4, _histogram(t, v))
+                if isinstance(v, tuple)
+                else _field(2, _double(1, v) + _number(2, _varint(t)))
+            )
             if trace:
-                one += _field(3, _field(1, _field(1, b"trace") + _field(2, trace.encode())) + _double(2, 1.2) + _number(3, _varint(t)))
+                one += _field(
+                    3,
+                    _field(1, _field(1, b"trace") + _field(2, trace.encode()))
+                    + _double(2, 1.2)
+                    + _number(3, _varint(t)),
+                )
         out += _field(1, one) * times
     packed = _varint(len(out))  # snappy: literals only
     for at in range(0, len(out), 65536):
-        piece = out[at:at + 65536]
+        piece = out[at : at + 65536]
         packed += bytes([61 << 2]) + struct.pack("<H", len(piece) - 1) + piece
     return packed
 
 
 def write(port, series, trace=None):
     """The status of the answer."""
-    status, _, body = call(port, "POST", "/api/v1/write", write_request(series, trace), timeout=60,
-                           headers={"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"})
+    status, _, body = call(
+        port,
+        "POST",
+        "/api/v1/write",
+        write_request(series, trace),
+        timeout=60,
+        headers={"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"},
+    )
     assert status in (204, 500), (status, body[:300])
     return status

@@ -1,5 +1,6 @@
 """Debian's Prometheus scrapes its node exporter and writes to tocsin through kills and restarts of either: both stores have
 the same samples."""
+
 import time
 
 from tsdb_lib import *
@@ -25,17 +26,35 @@ def scrapes_go_on(prometheus, count=8):
     since = time.time()
 
     def scraped():
-        times = [t for s in prometheus.samples('up{job="node"}', time.time(), 60).values() for t in s]
+        times = [
+            t for s in prometheus.samples('up{job="node"}', time.time(), 60).values() for t in s
+        ]
         return sum(t > since for t in times) >= count
+
     wait_for(f"{count} more scrapes", scraped, 40, every=0.1)
 
 
 def test_both_stores_have_the_same_through_kills_and_restarts():
-    exporter, port, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
+    exporter, port, theirs, ours = (
+        free_port(),
+        free_port(),
+        scratch() + "/data",
+        scratch() + "/data",
+    )
     config = CONFIG % {"exporter": exporter, "port": port}
-    Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
-             "--collector.cpu", "--collector.meminfo", "--collector.stat", "--collector.loadavg", "--collector.vmstat"],
-            name="exporter")
+    Process(
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{exporter}",
+            "--collector.disable-defaults",
+            "--collector.cpu",
+            "--collector.meminfo",
+            "--collector.stat",
+            "--collector.loadavg",
+            "--collector.vmstat",
+        ],
+        name="exporter",
+    )
     wait_for("the exporter", lambda: call(exporter, "GET", "/metrics")[0] == 200)
     tocsin = Store(TOCSIN, ours, port=port)
     prometheus = Store("prometheus", theirs, config)
@@ -47,11 +66,24 @@ def test_both_stores_have_the_same_through_kills_and_restarts():
         scrapes_go_on(prometheus, 4)
         tocsin = Store(TOCSIN, ours, port=port)
         scrapes_go_on(prometheus, 4)
-        wait_for("the receiver to catch up", lambda: newest(tocsin) >= newest(prometheus) - 1.5, 60, every=0.2)
+        wait_for(
+            "the receiver to catch up",
+            lambda: newest(tocsin) >= newest(prometheus) - 1.5,
+            60,
+            every=0.2,
+        )
 
     blind = []
-    for stop in (Process.kill, Process.stop):  # the sender: it does not send again what it had scraped before its start
-        wait_for("most of what was scraped to be sent", lambda: newest(tocsin) >= newest(prometheus) - 0.6, 30, every=0.1)
+    for stop in (
+        Process.kill,
+        Process.stop,
+    ):  # the sender: it does not send again what it had scraped before its start
+        wait_for(
+            "most of what was scraped to be sent",
+            lambda: newest(tocsin) >= newest(prometheus) - 0.6,
+            30,
+            every=0.1,
+        )
         sent = newest(tocsin) - 0.1
         stop(prometheus)
         prometheus = Store("prometheus", theirs, config)
@@ -70,8 +102,15 @@ def compare(prometheus, tocsin, until, seconds, blind):
     total = 0
     for labels, theirs in want.items():
         ours = got[labels]
-        theirs = {t: v for t, v in theirs.items() if t in ours or not any(a < t < b for a, b in blind)}
-        assert theirs == ours, (labels, sorted(set(theirs.items()) ^ set(ours.items()))[:4], len(theirs), len(ours))
+        theirs = {
+            t: v for t, v in theirs.items() if t in ours or not any(a < t < b for a, b in blind)
+        }
+        assert theirs == ours, (
+            labels,
+            sorted(set(theirs.items()) ^ set(ours.items()))[:4],
+            len(theirs),
+            len(ours),
+        )
         total += len(theirs)
     assert total > 20 * len(want), (total, len(want))
 
@@ -79,13 +118,38 @@ def compare(prometheus, tocsin, until, seconds, blind):
 def test_many_series_of_the_head_give_the_same_answers():
     """Of several shapes, and more than the head makes ready at once; asked so often that it keeps what they select."""
     at = int(time.time())
-    series = [({"__name__": "m", "i": str(i), "ab"[i % 2]: str(i % 7), **{f"x{k}": "1" for k in range(i % 3 * (i % 5) ** 2)}},
-               [((at - k) * 1000, float(i * (10 - k))) for k in (3, 2, 1)]) for i in range(500)]
+    series = [
+        (
+            {
+                "__name__": "m",
+                "i": str(i),
+                "ab"[i % 2]: str(i % 7),
+                **{f"x{k}": "1" for k in range(i % 3 * (i % 5) ** 2)},
+            },
+            [((at - k) * 1000, float(i * (10 - k))) for k in (3, 2, 1)],
+        )
+        for i in range(500)
+    ]
     stores = Store(TOCSIN, scratch() + "/data"), Store("prometheus", scratch() + "/data")
     for store in stores:
         write(store.port, series)
-    for query in 3 * ("m", "sum by (a) (m)", "max without (i) (m)", "sum by (a, b) (idelta(m[1m]))", "quantile by (b) (1, m)", "topk(3, m)",
-                      'count_values without (i) ("v", m)', "sort(m)", "m - on (i) max_over_time(m[1m])", "sum by (b) (m > scalar(avg(m)))"):
-        ours, theirs = (sorted((sorted(s["metric"].items()), float(s["value"][1])) for s in store.get("/api/v1/query", query=query, time=at)["result"])
-                        for store in stores)
+    for query in 3 * (
+        "m",
+        "sum by (a) (m)",
+        "max without (i) (m)",
+        "sum by (a, b) (idelta(m[1m]))",
+        "quantile by (b) (1, m)",
+        "topk(3, m)",
+        'count_values without (i) ("v", m)',
+        "sort(m)",
+        "m - on (i) max_over_time(m[1m])",
+        "sum by (b) (m > scalar(avg(m)))",
+    ):
+        ours, theirs = (
+            sorted(
+                (sorted(s["metric"].items()), float(s["value"][1]))
+                for s in store.get("/api/v1/query", query=query, time=at)["result"]
+            )
+            for store in stores
+        )
         assert ours == theirs and ours, query

@@ -1,5 +1,6 @@
 """A browser, and what it looks at: two replicas with both halves, a receiver that answers and one that refuses, a target that is gone.
 They are started once; each journey has labels of its own. Screenshots go to build/ui-shots: look at them."""
+
 import atexit
 import http.client
 import http.server
@@ -11,7 +12,9 @@ import pytest
 
 from harness import *
 
-webdriver = pytest.importorskip("selenium.webdriver", reason="optional program is missing: selenium")
+webdriver = pytest.importorskip(
+    "selenium.webdriver", reason="optional program is missing: selenium"
+)
 from selenium.webdriver.common.by import By  # noqa: E402
 from selenium.webdriver.support.expected_conditions import alert_is_present  # noqa: E402
 
@@ -65,10 +68,19 @@ class Replica(Process):
         self.path = os.path.join(self.folder, "tocsin.yml")
         with open(self.path, "w", encoding="utf-8") as f:
             f.write(CONFIG % {"sink": sink.url, "port": peer.port if peer else self.port})
-        self.flags = [f"--config.file={self.path}", f"--storage.path={self.folder}/a", f"--storage.tsdb.path={self.folder}/p",
-                      f"--cluster.listen-address=127.0.0.1:{self.gossip}", "--cluster.settle-timeout=1s", "--cluster.peer-timeout=1s",
-                      "--cluster.peer-name=" + ("node-b" if peer else "node-a"), f"--web.listen-address=127.0.0.1:{self.port}",
-                      f"--web.external-url=http://127.0.0.1:{self.port}/", *([f"--cluster.peer=127.0.0.1:{peer.gossip}"] if peer else []), *extra]
+        self.flags = [
+            f"--config.file={self.path}",
+            f"--storage.path={self.folder}/a",
+            f"--storage.tsdb.path={self.folder}/p",
+            f"--cluster.listen-address=127.0.0.1:{self.gossip}",
+            "--cluster.settle-timeout=1s",
+            "--cluster.peer-timeout=1s",
+            "--cluster.peer-name=" + ("node-b" if peer else "node-a"),
+            f"--web.listen-address=127.0.0.1:{self.port}",
+            f"--web.external-url=http://127.0.0.1:{self.port}/",
+            *([f"--cluster.peer=127.0.0.1:{peer.gossip}"] if peer else []),
+            *extra,
+        ]
         self.begin()
 
     def begin(self):
@@ -90,10 +102,23 @@ class LoginProxy:
                 if self.command == "DELETE":
                     return self.answer(403, [], b"Ask the team that owns it.")
                 target = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
-                headers = {k: v for k, v in self.headers.items() if k.lower() not in ("host", "x-user", "connection")}
-                target.request(self.command, self.path.removeprefix("/am"), self.rfile.read(length), {**headers, "X-User": user})
+                headers = {
+                    k: v
+                    for k, v in self.headers.items()
+                    if k.lower() not in ("host", "x-user", "connection")
+                }
+                target.request(
+                    self.command,
+                    self.path.removeprefix("/am"),
+                    self.rfile.read(length),
+                    {**headers, "X-User": user},
+                )
                 answer = target.getresponse()
-                keep = [(k, v) for k, v in answer.getheaders() if k.lower() not in ("transfer-encoding", "content-length", "connection")]
+                keep = [
+                    (k, v)
+                    for k, v in answer.getheaders()
+                    if k.lower() not in ("transfer-encoding", "content-length", "connection")
+                ]
                 return self.answer(answer.status, keep, answer.read())
 
             def answer(self, status, headers, body):
@@ -118,11 +143,24 @@ class Browser:
     def __init__(self):
         options = webdriver.ChromeOptions()
         options.binary_location = require_program("chromium")
-        for a in ("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-extensions", "--disable-sync",
-                  "--disable-background-networking", "--disable-component-update", "--no-first-run", f"--user-data-dir={scratch()}"):
+        for a in (
+            "--headless=new",
+            "--no-sandbox",
+            "--disable-gpu",
+            "--disable-dev-shm-usage",
+            "--disable-extensions",
+            "--disable-sync",
+            "--disable-background-networking",
+            "--disable-component-update",
+            "--no-first-run",
+            f"--user-data-dir={scratch()}",
+        ):
             options.add_argument(a)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
-        self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service(require_program("chromedriver")), options=options)
+        self.driver = webdriver.Chrome(
+            service=webdriver.chrome.service.Service(require_program("chromedriver")),
+            options=options,
+        )
         atexit.register(self.driver.quit)
         self.driver.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
         self.phone(False)
@@ -130,10 +168,19 @@ class Browser:
 
     def phone(self, small):
         """360 wide and dark, or a laptop and light."""
-        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {
-            "width": 360 if small else 1300, "height": 740 if small else 850, "deviceScaleFactor": 1, "mobile": small})
-        self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {
-            "features": [{"name": "prefers-color-scheme", "value": "dark" if small else "light"}]})
+        self.driver.execute_cdp_cmd(
+            "Emulation.setDeviceMetricsOverride",
+            {
+                "width": 360 if small else 1300,
+                "height": 740 if small else 850,
+                "deviceScaleFactor": 1,
+                "mobile": small,
+            },
+        )
+        self.driver.execute_cdp_cmd(
+            "Emulation.setEmulatedMedia",
+            {"features": [{"name": "prefers-color-scheme", "value": "dark" if small else "light"}]},
+        )
 
     def open(self, port, address):
         self.driver.get(f"http://127.0.0.1:{port}/{address}")
@@ -154,22 +201,31 @@ class Browser:
         def all_there():
             text = self.text()
             return all(t in text for t in texts)
+
         try:
             wait_for(f"{texts}", all_there, deadline, 0.05)
         except AssertionError as e:
             self.shot("failed")
-            raise AssertionError(f"{e} on {self.driver.current_url}: {self.text()[:1000]!r}") from None
+            raise AssertionError(
+                f"{e} on {self.driver.current_url}: {self.text()[:1000]!r}"
+            ) from None
 
     def find(self, css, text=""):
-        visible = lambda: self.driver.execute_script("""return [...document.querySelectorAll(arguments[0])]
-            .filter((e) => e.checkVisibility() && (e.innerText ?? '').includes(arguments[1]))""", css, text)
+        visible = lambda: self.driver.execute_script(
+            """return [...document.querySelectorAll(arguments[0])]
+            .filter((e) => e.checkVisibility() && (e.innerText ?? '').includes(arguments[1]))""",
+            css,
+            text,
+        )
         return wait_for(f"{css} with {text!r} on {self.driver.current_url}", visible, 20, 0.05)[0]
 
     def click(self, css, text=""):
         self.find(css, text).click()
 
     def shot(self, name):
-        self.driver.save_screenshot(os.path.join(SHOTS, re.sub(r"[^a-z0-9]+", "-", name.lower()).strip("-") + ".png"))
+        self.driver.save_screenshot(
+            os.path.join(SHOTS, re.sub(r"[^a-z0-9]+", "-", name.lower()).strip("-") + ".png")
+        )
 
     def agree(self):
         """To the question that the page asks, which is returned."""
@@ -184,14 +240,21 @@ class Browser:
 
     def after(self, script, text):
         """Runs the script, and waits until the text is painted. Unlike see() it does not poll, which would count as the page's work."""
-        self.driver.execute_async_script("""const [text, done] = arguments, main = document.querySelector('main');
+        self.driver.execute_async_script(
+            """const [text, done] = arguments, main = document.querySelector('main');
             new MutationObserver((_, self) => {
                 if (main.textContent.includes(text)) self.disconnect(), requestAnimationFrame(() => setTimeout(done));
             }).observe(main, {subtree: true, childList: true, characterData: true});
-            setTimeout(() => { %s })""" % script, text)
+            setTimeout(() => { %s })"""
+            % script,
+            text,
+        )
 
     def metrics(self):
-        return {m["name"]: m["value"] for m in self.driver.execute_cdp_cmd("Performance.getMetrics", {})["metrics"]}
+        return {
+            m["name"]: m["value"]
+            for m in self.driver.execute_cdp_cmd("Performance.getMetrics", {})["metrics"]
+        }
 
     def heap(self):
         """Bytes that are alive, of scripts and of the document."""
@@ -205,7 +268,11 @@ class Browser:
     def asked(self):
         """Addresses that were asked for since the last call."""
         messages = (json.loads(e["message"])["message"] for e in self.driver.get_log("performance"))
-        return [m["params"]["request"]["url"] for m in messages if m["method"] == "Network.requestWillBeSent"]
+        return [
+            m["params"]["request"]["url"]
+            for m in messages
+            if m["method"] == "Network.requestWillBeSent"
+        ]
 
     def violations(self):
         """What axe-core finds against WCAG A and AA, a line each."""
@@ -214,5 +281,7 @@ class Browser:
                 self.driver.execute_script(f.read())
         found = self.driver.execute_async_script(
             "const done = arguments[1]; axe.run({runOnly: arguments[0], resultTypes: ['violations']}).then((r) => done(r.violations.flatMap((v) => "
-            "v.nodes.map((n) => `${v.id}: ${n.html.slice(0, 160)} ${n.any.concat(n.all).map((c) => c.message).join('; ').slice(0, 200)}`))))", WCAG)
+            "v.nodes.map((n) => `${v.id}: ${n.html.slice(0, 160)} ${n.any.concat(n.all).map((c) => c.message).join('; ').slice(0, 200)}`))))",
+            WCAG,
+        )
         return found

@@ -1,5 +1,6 @@
 """The pages in a real browser, against real servers that scrape, evaluate and notify: journeys from the pager to its silence, the links that
 other programs have written for ten years, hostile texts, accessibility, budgets."""
+
 import fcntl
 import glob
 import urllib.parse
@@ -9,9 +10,25 @@ from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium import webdriver
 
-PAGES = ("#/alerts", "#/silences", "#/silences/new?filter=a%3D%22b%22", "#/history", "#/why?filter=alertname%3D%22DiskFull%22", "#/help",
-         "#/routes?filter=team%3Ddb", "#/alerts?receiver=oncall",
-         "query?g0.expr=up&g0.tab=0", "query?g0.expr=up&g0.tab=1", "targets", "rules", "status", "config", "flags", "tsdb-status", "service-discovery")
+PAGES = (
+    "#/alerts",
+    "#/silences",
+    "#/silences/new?filter=a%3D%22b%22",
+    "#/history",
+    "#/why?filter=alertname%3D%22DiskFull%22",
+    "#/help",
+    "#/routes?filter=team%3Ddb",
+    "#/alerts?receiver=oncall",
+    "query?g0.expr=up&g0.tab=0",
+    "query?g0.expr=up&g0.tab=1",
+    "targets",
+    "rules",
+    "status",
+    "config",
+    "flags",
+    "tsdb-status",
+    "service-discovery",
+)
 BY_NAME = "route: {receiver: x, group_by: [alertname, cluster]}\nreceivers: [{name: x}]\n"
 quote = urllib.parse.quote
 W = None  # the world: made by the first journey
@@ -20,8 +37,15 @@ W = None  # the world: made by the first journey
 class World:
     def __init__(self):
         self.sink = Sink(answer=lambda n, path, body: 401 if path == "/chat" else 200)
-        self.a = Replica(self.sink, extra=["--web.user-header=X-User", "--web.user-header-from=127.0.0.1/32", "--web.enable-remote-write-receiver",
-                                           "--enable-feature=exemplar-storage"])
+        self.a = Replica(
+            self.sink,
+            extra=[
+                "--web.user-header=X-User",
+                "--web.user-header-from=127.0.0.1/32",
+                "--web.enable-remote-write-receiver",
+                "--enable-feature=exemplar-storage",
+            ],
+        )
         self.b = Replica(self.sink, self.a)
         self.browser = Browser()
         for node in (self.a, self.b):
@@ -29,16 +53,63 @@ class World:
         self.port = self.a.port
         if b'id="app"' not in call(self.port, "GET", "/")[2]:
             skip_missing("npm or esbuild, which build the web UI")
-        disks = [{"alertname": "DiskFull", "cluster": "eu1", "instance": f"db{i}", "severity": "critical"} for i in range(5)]
+        disks = [
+            {
+                "alertname": "DiskFull",
+                "cluster": "eu1",
+                "instance": f"db{i}",
+                "severity": "critical",
+            }
+            for i in range(5)
+        ]
         graph = f"http://127.0.0.1:{self.port}/graph?g0.expr=disk_used+%3E+90&g0.tab=1"
         now = int(time.time() * 1000)
-        write(self.port, [({"__name__": "disk_used", "instance": f"db{i}"}, [(now - 60_000 * ago, 92.0 + i - ago * (i + 2) / 7) for ago in range(50, -1, -1)])
-                          for i in range(5)])
-        post_alerts(self.port, *[{"labels": ls, "annotations": {"summary": HOSTILE, "runbook": "https://example.com/x", "bad": "javascript:alert(1)"},
-                                  "generatorURL": graph} for ls in disks])
-        post_silence(self.port, silence({"alertname": "Quiet"}, comment="being fixed", author="ann"))
-        post_alerts(self.port, *[alert(name) for name in ("Told", "Quiet", "Source", "Target", "Night", "Nowhere")])
-        post_alerts(self.port, {"labels": {"alertname": "Slow", "severity": "warning", "cluster": "eu1", "path": 'a"b\\c+d'}})
+        write(
+            self.port,
+            [
+                (
+                    {"__name__": "disk_used", "instance": f"db{i}"},
+                    [
+                        (now - 60_000 * ago, 92.0 + i - ago * (i + 2) / 7)
+                        for ago in range(50, -1, -1)
+                    ],
+                )
+                for i in range(5)
+            ],
+        )
+        post_alerts(
+            self.port,
+            *[
+                {
+                    "labels": ls,
+                    "annotations": {
+                        "summary": HOSTILE,
+                        "runbook": "https://example.com/x",
+                        "bad": "javascript:alert(1)",
+                    },
+                    "generatorURL": graph,
+                }
+                for ls in disks
+            ],
+        )
+        post_silence(
+            self.port, silence({"alertname": "Quiet"}, comment="being fixed", author="ann")
+        )
+        post_alerts(
+            self.port,
+            *[alert(name) for name in ("Told", "Quiet", "Source", "Target", "Night", "Nowhere")],
+        )
+        post_alerts(
+            self.port,
+            {
+                "labels": {
+                    "alertname": "Slow",
+                    "severity": "warning",
+                    "cluster": "eu1",
+                    "path": 'a"b\\c+d',
+                }
+            },
+        )
 
     def groups(self, node, name):
         return get_json(node.port, f"/api/v2/tocsin/groups?filter=alertname%3D{name}")
@@ -52,14 +123,20 @@ def in_browser(test):
         for node in (W.a, W.b):
             assert node.alive(), node.output()[-2000:]
         test(W, W.browser)
+
     run.__name__ = test.__name__
     return run
 
 
 @in_browser
 def test_notification_link_opens_the_group_for_acknowledgement(w, b):
-    told = wait_for("the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"])[0]
-    assert told["externalURL"] == f"http://127.0.0.1:{w.port}" or told["externalURL"] == f"http://127.0.0.1:{w.b.port}", told
+    told = wait_for(
+        "the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"]
+    )[0]
+    assert (
+        told["externalURL"] == f"http://127.0.0.1:{w.port}"
+        or told["externalURL"] == f"http://127.0.0.1:{w.b.port}"
+    ), told
     b.open(w.port, "#/alerts?receiver=" + quote(told["receiver"]))  # the default template's link
     b.see("DiskFull", "db0", "db4", HOSTILE, "oncall/webhook[0]", "✓")
     b.find(".chart canvas")
@@ -69,7 +146,11 @@ def test_notification_link_opens_the_group_for_acknowledgement(w, b):
     b.find("dialog [name=author]").send_keys("ann" + Keys.ENTER)
     b.see("acknowledged by ann")
     b.shot("2 acknowledged")
-    wait_for("the other replica to know", lambda: [a["createdBy"] for a in w.groups(w.b, "DiskFull")["acks"].values()] == ["ann"], 20)
+    wait_for(
+        "the other replica to know",
+        lambda: [a["createdBy"] for a in w.groups(w.b, "DiskFull")["acks"].values()] == ["ann"],
+        20,
+    )
     b.phone(True)
     b.open(w.port, "#/alerts?receiver=oncall")
     b.see("acknowledged by ann")
@@ -86,8 +167,21 @@ def test_a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(
     b.find("dialog label.wide input").send_keys("being replaced")
     b.shot("silence")
     b.click("dialog button.primary", "Silence")
-    made = wait_for("the silence", lambda: [s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "being replaced"])[0]
-    _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{w.b.port}", "silence", "query", 'alertname="Told"'])
+    made = wait_for(
+        "the silence",
+        lambda: [
+            s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "being replaced"
+        ],
+    )[0]
+    _, out, _ = run(
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{w.b.port}",
+            "silence",
+            "query",
+            'alertname="Told"',
+        ]
+    )
     assert made["id"] in out, out
     b.open(w.port, "#/silences")
     b.see("being replaced", "ann", 'alertname="Told"')
@@ -121,8 +215,14 @@ def test_strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b)
 
 @in_browser
 def test_why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
-    for name, words in (("Source", "pager/webhook[0] was told"), ("Quiet", "being fixed"), ("Target", "by an inhibition rule, because"),
-                        ("Night", "the time interval never"), ("Nowhere", "has no integration"), ("Slow", "401")):
+    for name, words in (
+        ("Source", "pager/webhook[0] was told"),
+        ("Quiet", "being fixed"),
+        ("Target", "by an inhibition rule, because"),
+        ("Night", "the time interval never"),
+        ("Nowhere", "has no integration"),
+        ("Slow", "401"),
+    ):
         for port in (w.port, w.b.port):
             b.open(port, f"#/why?filter=alertname%3D%22{name}%22")
             b.see(words)
@@ -137,31 +237,69 @@ def test_why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
 @in_browser
 def test_links_of_ten_years_open_the_right_page(w, b):
     for address, seen in (
-            ("#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'), ["alertname = Disk Full", "instance =~ db.+"]),
-            ("#/silences/new?filter=alertname%3D\"Disk+Full\"%2Cjob%3D\"a%2Fb\"%2C", ["alertname = Disk Full", "job = a/b"]),
-            ("#/silences/new?filter=%7Bseverity%3D&quot;page&quot;%7D&amp;comment=x+y", ["severity = page"]),
-            ("#/silences/new?filter={instance=~\"web.+\",env!=\"prod\"}", ["instance =~ web.+", "env != prod"]),
-            ("#/alerts?receiver=x/#/silences/new?filter=a%3D%22b%22", ["a = b"]),
-            ("graph?g0.expr=up&g0.tab=1", ["up", "series"]), ("graph?g0.expr=up&g0.range_input=1h&g0.tab=0", ["step 14s", "stacked"]),
-            ("classic/targets", ["refused: 3 of pool gone"]), ("alerts", ["TargetDown"]), ("rules?state=firing", ["TargetDown"]),
-            ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]), ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]), ("#/status", ["replicas in sync", "401"]), ("config", ["scrape_configs"]),
-            ("ui/silences/new?filter=a%3Dui", ["a = ui"]), ("#/constructor", ["DiskFull"]), ("#/silences/%", ["uuid"]),
-            ("#/silences/new?filter=" + quote(r'{a=~"\d+\.x", b="c&amp;d"}'), [r"a =~ \d+\.x", "b = c&amp;d"]),
-            ("#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'), ["fires", "told oncall"]),
-            ("#/alerts?filter=alertname%3DQuiet", ["Not shown: 1 silenced"]), ("alertmanager-discovery", ["no other program"]),
-            ("flags?search=tsdb.path", ["storage.tsdb.path"]), ("tsdb-status", ["Series by metric"]), ("service-discovery", ["active"])):
+        (
+            "#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'),
+            ["alertname = Disk Full", "instance =~ db.+"],
+        ),
+        (
+            '#/silences/new?filter=alertname%3D"Disk+Full"%2Cjob%3D"a%2Fb"%2C',
+            ["alertname = Disk Full", "job = a/b"],
+        ),
+        (
+            "#/silences/new?filter=%7Bseverity%3D&quot;page&quot;%7D&amp;comment=x+y",
+            ["severity = page"],
+        ),
+        (
+            '#/silences/new?filter={instance=~"web.+",env!="prod"}',
+            ["instance =~ web.+", "env != prod"],
+        ),
+        ("#/alerts?receiver=x/#/silences/new?filter=a%3D%22b%22", ["a = b"]),
+        ("graph?g0.expr=up&g0.tab=1", ["up", "series"]),
+        ("graph?g0.expr=up&g0.range_input=1h&g0.tab=0", ["step 14s", "stacked"]),
+        ("classic/targets", ["refused: 3 of pool gone"]),
+        ("alerts", ["TargetDown"]),
+        ("rules?state=firing", ["TargetDown"]),
+        ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]),
+        ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]),
+        ("#/status", ["replicas in sync", "401"]),
+        ("config", ["scrape_configs"]),
+        ("ui/silences/new?filter=a%3Dui", ["a = ui"]),
+        ("#/constructor", ["DiskFull"]),
+        ("#/silences/%", ["uuid"]),
+        (
+            "#/silences/new?filter=" + quote(r'{a=~"\d+\.x", b="c&amp;d"}'),
+            [r"a =~ \d+\.x", "b = c&amp;d"],
+        ),
+        (
+            "#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'),
+            ["fires", "told oncall"],
+        ),
+        ("#/alerts?filter=alertname%3DQuiet", ["Not shown: 1 silenced"]),
+        ("alertmanager-discovery", ["no other program"]),
+        ("flags?search=tsdb.path", ["storage.tsdb.path"]),
+        ("tsdb-status", ["Series by metric"]),
+        ("service-discovery", ["active"]),
+    ):
         b.open(w.port, address)
         b.see(*seen)
 
 
 def silences_of(w, name):
-    return [s for s in get_json(w.port, f"/api/v2/silences?filter=alertname%3D{name}") if s["status"]["state"] != "expired"]
+    return [
+        s
+        for s in get_json(w.port, f"/api/v2/silences?filter=alertname%3D{name}")
+        if s["status"]["state"] != "expired"
+    ]
 
 
 @in_browser
 def test_an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
     post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
-    link = wait_for("the notification", lambda: [x["link"] for x in w.sink.bodies() if "Shared" in x.get("link", "")], 30)[0].split("/", 3)[3]
+    link = wait_for(
+        "the notification",
+        lambda: [x["link"] for x in w.sink.bodies() if "Shared" in x.get("link", "")],
+        30,
+    )[0].split("/", 3)[3]
     b.load(w.port, link)
     b.driver.execute_script("localStorage.defaultCreator = 'ann'")
     b.press(".row.open > .actions button", "Ack")
@@ -175,7 +313,13 @@ def test_an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
     b.see("Recent notifications", "db+(eu)/webhook[0]")
     b.shot("late to the link")
     post_alerts(w.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
-    b.load(w.port, "#/alert/" + [g for g in w.groups(w.a, "Mixed")["groups"] if len(g["labels"]) == 1][0]["examples"][0]["fingerprint"])
+    b.load(
+        w.port,
+        "#/alert/"
+        + [g for g in w.groups(w.a, "Mixed")["groups"] if len(g["labels"]) == 1][0]["examples"][0][
+            "fingerprint"
+        ],
+    )
     b.press("button", "Ack")
     b.press("dialog button:enabled", "Acknowledge")
     b.see("acknowledged by ann")
@@ -191,22 +335,46 @@ receivers: [{name: pager, webhook_configs: [{url: "%s"}]}]
 
 def kubernetes_alert(name, severity, labels):
     """An alert in the namespace "shop" with the labels and annotations that kube-prometheus's rules have."""
-    shared = {"namespace": "shop", "severity": severity, "instance": "10.0.0.7:8443", "uid": f"uid-{name}-{len(str(labels))}"}
-    return alert(name, {**shared, **labels}, {"summary": f"Summary of {name}.", "description": f"{name} affects {' '.join(labels.values())}.",
-                                              "runbook_url": f"https://runbooks.example/{name}", "dashboard": "https://grafana.example/shop"})
+    shared = {
+        "namespace": "shop",
+        "severity": severity,
+        "instance": "10.0.0.7:8443",
+        "uid": f"uid-{name}-{len(str(labels))}",
+    }
+    return alert(
+        name,
+        {**shared, **labels},
+        {
+            "summary": f"Summary of {name}.",
+            "description": f"{name} affects {' '.join(labels.values())}.",
+            "runbook_url": f"https://runbooks.example/{name}",
+            "dashboard": "https://grafana.example/shop",
+        },
+    )
 
 
 def server_with_mixed_group():
     server = Server(BY_NAMESPACE % Sink().url)
-    post_alerts(server.port, kubernetes_alert("VolumeFillingUp", "warning", {"persistentvolumeclaim": "data-0"}),
-                *[kubernetes_alert("PodCrashLooping", "warning", {"pod": pod}) for pod in ("cart-1", "cart-2")],
-                kubernetes_alert("ErrorBudgetBurn", "critical", {"long": "1h"}))
+    post_alerts(
+        server.port,
+        kubernetes_alert("VolumeFillingUp", "warning", {"persistentvolumeclaim": "data-0"}),
+        *[
+            kubernetes_alert("PodCrashLooping", "warning", {"pod": pod})
+            for pod in ("cart-1", "cart-2")
+        ],
+        kubernetes_alert("ErrorBudgetBurn", "critical", {"long": "1h"}),
+    )
     post_alerts(server.port, alert("Other", {"namespace": "mail"}))
     return server
 
 
 def texts_of(b, css):
-    return [" ".join(text.split()) for text in b.driver.execute_script("return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", css)]
+    return [
+        " ".join(text.split())
+        for text in b.driver.execute_script(
+            "return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", css
+        )
+    ]
 
 
 @in_browser
@@ -216,7 +384,11 @@ def test_mixed_group_shows_names_and_only_shared_annotations(w, b):
         b.phone(phone)
         b.load(server.port, "#/alerts")
         b.see("VolumeFillingUp", "persistentvolumeclaim: data-0", "pod: cart-1, cart-2", "Group by")
-        assert texts_of(b, ".names .cell") == ["ErrorBudgetBurn", "PodCrashLooping", "VolumeFillingUp"]
+        assert texts_of(b, ".names .cell") == [
+            "ErrorBudgetBurn",
+            "PodCrashLooping",
+            "VolumeFillingUp",
+        ]
         assert texts_of(b, ".names .count") == ["1", "2", "1"]
         assert texts_of(b, ".summary a") == ["dashboard↗"]
         assert "Summary of" not in b.text()
@@ -226,7 +398,9 @@ def test_mixed_group_shows_names_and_only_shared_annotations(w, b):
         b.see("Summary of ErrorBudgetBurn.", "PodCrashLooping affects cart-2.")
         assert "critical" in texts_of(b, ".members tbody tr")[0]
         assert "uid" not in b.text()
-        assert b.driver.execute_script("return document.documentElement.scrollWidth <= document.documentElement.clientWidth")
+        assert b.driver.execute_script(
+            "return document.documentElement.scrollWidth <= document.documentElement.clientWidth"
+        )
         assert not b.violations()
         b.shot(f"mixed group expanded phone {phone}")
 
@@ -262,7 +436,10 @@ def test_history_marks_notifications_of_mixed_groups(w, b):
     b.load(server.port, "#/history")
     b.see("Showing 12 of 14 alert names")
     b.press("button", "Show all")
-    wait_for("a mark in each lane", lambda: len(b.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14)
+    wait_for(
+        "a mark in each lane",
+        lambda: len(b.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14,
+    )
 
 
 @in_browser
@@ -280,15 +457,37 @@ def test_graph_is_local_only_if_this_server_has_the_data(w, b):
     open_alert("TargetDown", "up == 0")
     b.find(".members a[href^='query?']", "Graph")
     b.find(".chart canvas")
-    post_alerts(w.port, *[alert(name, {"cluster": "other"}, ends=time.time()) for name in ("Foreign", "TargetDown")])
+    post_alerts(
+        w.port,
+        *[
+            alert(name, {"cluster": "other"}, ends=time.time())
+            for name in ("Foreign", "TargetDown")
+        ],
+    )
 
 
 @in_browser
 def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
     sink = Sink()
-    s = Server("route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
-               + "".join(f"- {{name: {name}, webhook_configs: [{{url: '{sink.url}'}}]}}\n" for name in ("pager", "chat (eu)")))
-    post_alerts(s.port, alert("Old"), *[alert("Disk", {"to": "chat", "host": h}, {"summary": h + " is full", "description": "See to it"}) for h in ("db1", "db2")])
+    s = Server(
+        "route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
+        + "".join(
+            f"- {{name: {name}, webhook_configs: [{{url: '{sink.url}'}}]}}\n"
+            for name in ("pager", "chat (eu)")
+        )
+    )
+    post_alerts(
+        s.port,
+        alert("Old"),
+        *[
+            alert(
+                "Disk",
+                {"to": "chat", "host": h},
+                {"summary": h + " is full", "description": "See to it"},
+            )
+            for h in ("db1", "db2")
+        ],
+    )
     told = lambda: get_json(s.port, "/api/v2/tocsin/events?kind=notification")["events"]
     wait_for("two notifications", lambda: len(told()) >= 2, 20)
     post_alerts(s.port, alert("Brief"))
@@ -304,14 +503,24 @@ def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
 @in_browser
 def test_a_replica_without_a_name_is_called_by_its_address(w, b):
     mesh = f"127.0.0.1:{free_port()}"
-    s = Server(BY_NAME, cluster=mesh, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"])
+    s = Server(
+        BY_NAME, cluster=mesh, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
+    )
     b.load(s.port, "#/alerts")
     b.find(".pill", mesh + " has never reached")
 
 
 @in_browser
 def test_the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
-    post_alerts(w.port, alert("Old", {"team": "db"}, {"description": "all of the story"}, starts=time.time() - 5.5 * 3600))
+    post_alerts(
+        w.port,
+        alert(
+            "Old",
+            {"team": "db"},
+            {"description": "all of the story"},
+            starts=time.time() - 5.5 * 3600,
+        ),
+    )
     b.load(w.port, "#/routes")
     b.find("input[type=search]").send_keys("team=db" + Keys.ENTER)
     b.see("These labels go to db+(eu)", "5 alerts")
@@ -329,7 +538,12 @@ def test_the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
 def test_silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
     post_alerts(w.port, alert("Bulk", {"n": "0"}))
     for n in "012":
-        post_silence(w.port, silence({"alertname": "Bulk", "n": n}, comment="until 2026-99-99T1Z", ends=time.time() + 600))
+        post_silence(
+            w.port,
+            silence(
+                {"alertname": "Bulk", "n": n}, comment="until 2026-99-99T1Z", ends=time.time() + 600
+            ),
+        )
     b.load(w.port, "#/alerts?filter=alertname%3DBulk")
     b.see("still mutes 1 alert")
     b.load(w.port, "#/why?filter=alertname%3DBulk")
@@ -348,13 +562,21 @@ def test_silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
 def test_a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
     b.load(w.port, "#/help")
     b.see("Keys")
-    b.driver.execute_script("const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'")
+    b.driver.execute_script(
+        "const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'"
+    )
     b.see("Mutes nothing now")
-    assert b.find("button", "Copy as a command").get_attribute("type") == "button", "copying would submit the form"
-    b.driver.execute_script("window.real = fetch; window.fetch = (to, how) => how.method ? new Response('<h1>Log in</h1>') : real(to, how)")
+    assert b.find("button", "Copy as a command").get_attribute("type") == "button", (
+        "copying would submit the form"
+    )
+    b.driver.execute_script(
+        "window.real = fetch; window.fetch = (to, how) => how.method ? new Response('<h1>Log in</h1>') : real(to, how)"
+    )
     b.press("button.primary", "Silence")
     b.see("log in again")
-    b.driver.execute_script("window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary"))
+    b.driver.execute_script(
+        "window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary")
+    )
     b.see("What it mutes")
     assert [s["status"]["state"] for s in silences_of(w, "Once")] == ["active"]
     b.load(w.port, "#/help")
@@ -370,8 +592,28 @@ def test_a_tap_does_no_more_than_the_page_shows(w, b):
     assert not silences_of(w, "Stale")
     odd = {"i": "\x1b[2J\r\tz"}
     post_alerts(w.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
-    assert run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{w.port}", "alert", "ack", "Family", "--author=bob"])[0] == 0
-    b.load(w.port, "#/alert/" + [a for a in get_json(w.port, "/api/v2/alerts?filter=alertname%3DFamily") if "x" not in a["labels"]][0]["fingerprint"])
+    assert (
+        run(
+            [
+                TOCSINCTL,
+                f"--alertmanager.url=http://127.0.0.1:{w.port}",
+                "alert",
+                "ack",
+                "Family",
+                "--author=bob",
+            ]
+        )[0]
+        == 0
+    )
+    b.load(
+        w.port,
+        "#/alert/"
+        + [
+            a
+            for a in get_json(w.port, "/api/v2/alerts?filter=alertname%3DFamily")
+            if "x" not in a["labels"]
+        ][0]["fingerprint"],
+    )
     b.see("The alert is acknowledged by bob")
     assert "sibling" not in b.text()
     b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
@@ -383,7 +625,11 @@ def test_a_tap_does_no_more_than_the_page_shows(w, b):
     b.see("Mutes now: 2 alerts")
     b.open(w.port, "#/alerts?receiver=oncall")
     wait_for("the sheet to close", lambda: "Mutes now" not in b.text(), 20)
-    post_alerts(w.port, alert("Family", odd, ends=time.time()), alert("Family", {**odd, "x": "sibling"}, ends=time.time()))
+    post_alerts(
+        w.port,
+        alert("Family", odd, ends=time.time()),
+        alert("Family", {**odd, "x": "sibling"}, ends=time.time()),
+    )
 
 
 @in_browser
@@ -403,14 +649,26 @@ def test_huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
 def test_a_query_is_typed_run_and_shared(w, b):
     b.open(w.port, "query")
     b.click(".editor:not([hidden])")
-    assert b.driver.execute_script("return document.querySelector('.recent').selectedOptions[0]?.text") == "Recent"
+    assert (
+        b.driver.execute_script("return document.querySelector('.recent').selectedOptions[0]?.text")
+        == "Recent"
+    )
     keys = lambda text: webdriver.ActionChains(b.driver).send_keys(text).perform()
-    editor = lambda css: b.driver.execute_script("return document.querySelector('.editor').shadowRoot.querySelector(arguments[0])?.textContent ?? ''", css)
+    editor = lambda css: b.driver.execute_script(
+        "return document.querySelector('.editor').shadowRoot.querySelector(arguments[0])?.textContent ?? ''",
+        css,
+    )
     keys("sum(scrape_dur")
-    wait_for("a name to be offered", lambda: "scrape_duration_seconds" in editor(".cm-tooltip-autocomplete"), 20)
+    wait_for(
+        "a name to be offered",
+        lambda: "scrape_duration_seconds" in editor(".cm-tooltip-autocomplete"),
+        20,
+    )
     b.shot("completion")
     keys(Keys.BACKSPACE * 10 + 'up{job="gone",instance!="')
-    wait_for("the values of that job", lambda: "127.0.0.2:1" in editor(".cm-tooltip-autocomplete"), 20)
+    wait_for(
+        "the values of that job", lambda: "127.0.0.2:1" in editor(".cm-tooltip-autocomplete"), 20
+    )
     keys(Keys.ENTER)
     b.see("1 series")
     b.click("button", "graph")
@@ -420,7 +678,9 @@ def test_a_query_is_typed_run_and_shared(w, b):
     b.see("aggregation", 'up{job="gone", instance!=""}', "3 series")
     b.shot("query explained")
     b.click("button", "graph")
-    webdriver.ActionChains(b.driver, 0).click_and_hold(b.find(".u-over")).move_by_offset(100, 0).move_by_offset(200, 0).release().perform()
+    webdriver.ActionChains(b.driver, 0).click_and_hold(b.find(".u-over")).move_by_offset(
+        100, 0
+    ).move_by_offset(200, 0).release().perform()
     wait_for("the drag to zoom", lambda: "end_input" in b.driver.current_url, 20)
     b.click("button", "now")
     shared = b.driver.current_url.split("/", 3)[3]
@@ -445,8 +705,16 @@ def test_a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped(w, b):
 @in_browser
 def test_native_histograms_and_exemplars_are_drawn(w, b):
     now = int(time.time() * 1000)
-    points = [(now - 600_000 + i * 15_000, (60 + 10 * i, 1.5 + i, [10 + i, 20 + 5 * i, 20 + 3 * i, 10 + i])) for i in range(40)]
-    write(w.port, [({"__name__": "latency", "job": "web"}, points)], trace="https://traces.example/7")
+    points = [
+        (
+            now - 600_000 + i * 15_000,
+            (60 + 10 * i, 1.5 + i, [10 + i, 20 + 5 * i, 20 + 3 * i, 10 + i]),
+        )
+        for i in range(40)
+    ]
+    write(
+        w.port, [({"__name__": "latency", "job": "web"}, points)], trace="https://traces.example/7"
+    )
     b.open(w.port, "query?g0.expr=latency&g0.tab=1")
     b.see("count 450", "sum 40.5")
     b.shot("histogram")
@@ -459,18 +727,38 @@ def test_native_histograms_and_exemplars_are_drawn(w, b):
 @in_browser
 def test_every_parameter_of_a_graph_s_link_counts(w, b):
     now = int(time.time() * 1000)
-    write(w.port, [({"__name__": "wait_bucket", "le": le}, [(now - 600_000 + i * 15_000, float(n * n * i + 20 * n)) for i in range(40)])
-                   for n, le in enumerate(("0.1", "0.5", "2", "+Inf"), 1)])
-    panels = ("expr=wait_bucket tab=0 range_input=12m30s display_mode=heatmap res_type=auto res_density=low step_input=5",
-              "expr=wait_bucket*1e8 tab=0 range_input=15m y_axis_min=0 res_type=fixed res_step=30 stacked=1",
-              "show_tree=1 expr=" + quote('up / on (job) group_left max by (job) (max_over_time(up{job="self"}[5m]) * 2)'))
-    b.open(w.port, "query?" + "&".join(f"g{i}.{p}" for i, panel in enumerate(panels) for p in panel.split()))
+    write(
+        w.port,
+        [
+            (
+                {"__name__": "wait_bucket", "le": le},
+                [(now - 600_000 + i * 15_000, float(n * n * i + 20 * n)) for i in range(40)],
+            )
+            for n, le in enumerate(("0.1", "0.5", "2", "+Inf"), 1)
+        ],
+    )
+    panels = (
+        "expr=wait_bucket tab=0 range_input=12m30s display_mode=heatmap res_type=auto res_density=low step_input=5",
+        "expr=wait_bucket*1e8 tab=0 range_input=15m y_axis_min=0 res_type=fixed res_step=30 stacked=1",
+        "show_tree=1 expr="
+        + quote('up / on (job) group_left max by (job) (max_over_time(up{job="self"}[5m]) * 2)'),
+    )
+    b.open(
+        w.port,
+        "query?" + "&".join(f"g{i}.{p}" for i, panel in enumerate(panels) for p in panel.split()),
+    )
     b.see("step 7s", "step 30s", "4 series, 3 without a partner")
     b.find("[aria-pressed=true]", "heatmap")
     b.find(".chart canvas")
     b.shot("panels")
     b.press("button", "Add a panel")
-    for kept in ("g0.range_input=12m30s", "g0.res_density=low", "g1.y_axis_min=0", "g1.display_mode=stacked", "g2.show_tree=1"):
+    for kept in (
+        "g0.range_input=12m30s",
+        "g0.res_density=low",
+        "g1.y_axis_min=0",
+        "g1.display_mode=stacked",
+        "g2.show_tree=1",
+    ):
         assert kept in b.driver.current_url, b.driver.current_url
     b.driver.execute_script("scrollTo(0, 680)")
     b.shot("panels below")
@@ -479,12 +767,19 @@ def test_every_parameter_of_a_graph_s_link_counts(w, b):
 @in_browser
 def test_new_rows_wait_while_one_reads_below_a_prefix(w, b):
     s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
-    post = lambda names: call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
+    post = lambda names: (
+        call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
+    )
     wait_for("the server", lambda: post(f"Old{i}" for i in range(40)), 20)
     b.open(s.port, "am")
     b.see("40 firing")
     unchanged = "return performance.getEntriesByType('resource').some((r) => r.name.includes('groups') && r.responseStatus == 304)"
-    wait_for("an answer without a body", lambda: b.refresh() or b.driver.execute_script(unchanged), 20, 0.1)
+    wait_for(
+        "an answer without a body",
+        lambda: b.refresh() or b.driver.execute_script(unchanged),
+        20,
+        0.1,
+    )
     b.driver.execute_script("scrollTo(0, 300)")
     post(f"Fresh{i}" for i in range(3))
     b.refresh()
@@ -510,8 +805,12 @@ def test_a_start_shows_how_far_it_is(w, b):
         open(f"{folder}/wal/{segment:08}", "wb").close()
     signal.signal(signal.SIGIO, signal.SIG_IGN)
     with open(f"{folder}/wal/00000001", "wb") as held:
-        fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # who opens the file waits until it is closed here
-        s = Server("global: {scrape_interval: 1m}\n", extra=[f"--storage.tsdb.path={folder}"], wait=False)
+        fcntl.fcntl(
+            held, fcntl.F_SETLEASE, fcntl.F_WRLCK
+        )  # who opens the file waits until it is closed here
+        s = Server(
+            "global: {scrape_interval: 1m}\n", extra=[f"--storage.tsdb.path={folder}"], wait=False
+        )
         wait_for("the door to be ajar", lambda: call(s.port, "GET", "/-/ready")[0] == 503, 20)
         b.open(s.port, "flags")
         b.see("Starting", " of 4")  # with the one that it has begun
@@ -522,22 +821,38 @@ def test_a_start_shows_how_far_it_is(w, b):
 @in_browser
 def test_behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
     proxy = LoginProxy(w.port, "grace")
-    b.open(proxy.port, "am/#/silences/new?comment=proxied&author=mallory&filter=" + quote('{alertname="Proxied"}'))
+    b.open(
+        proxy.port,
+        "am/#/silences/new?comment=proxied&author=mallory&filter=" + quote('{alertname="Proxied"}'),
+    )
     b.see("grace")
     b.click("button.primary", "Silence")
     b.see("by grace", "proxied")
     b.click("button", "End")
     b.see("Ask the team that owns it.")
     b.shot("behind a proxy")
-    for page, seen in (("targets", "refused"), ("graph?g0.expr=up", "series"), ("classic/rules", "TargetDown")):
+    for page, seen in (
+        ("targets", "refused"),
+        ("graph?g0.expr=up", "series"),
+        ("classic/rules", "TargetDown"),
+    ):
         b.open(proxy.port, "am/" + page)
         b.see(seen)
     forged = silence({"alertname": "Proxied"}, comment="forged", author="mallory")
-    for headers, status, author in (({}, 200, "mallory"), ({"X-User": "grace"}, 200, "grace"), ({"X-User": "grace", "Sec-Fetch-Site": "cross-site"}, 403, "")):
+    for headers, status, author in (
+        ({}, 200, "mallory"),
+        ({"X-User": "grace"}, 200, "grace"),
+        ({"X-User": "grace", "Sec-Fetch-Site": "cross-site"}, 403, ""),
+    ):
         answer = call(w.port, "POST", "/api/v2/silences", forged, headers)
         assert answer[0] == status, answer
         if status == 200:
-            assert get_json(w.port, "/api/v2/silence/" + json.loads(answer[2])["silenceID"])["createdBy"] == author
+            assert (
+                get_json(w.port, "/api/v2/silence/" + json.loads(answer[2])["silenceID"])[
+                    "createdBy"
+                ]
+                == author
+            )
 
 
 @in_browser
@@ -549,14 +864,26 @@ def test_every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
         b.phone(small)
         for page in PAGES:
             b.open(w.port, page)
-            wait_for(f"{page} to be there", lambda: b.driver.execute_script(
-                "return document.querySelector('main')?.innerText.length > 10 && !document.querySelector('[aria-busy]')"), 20, 0.05)
+            wait_for(
+                f"{page} to be there",
+                lambda: b.driver.execute_script(
+                    "return document.querySelector('main')?.innerText.length > 10 && !document.querySelector('[aria-busy]')"
+                ),
+                20,
+                0.05,
+            )
             b.shot(("phone " if small else "page ") + page[:26])
             problems += [f"{page}{' (phone)' if small else ''}: {v}" for v in b.violations()]
-            width = b.driver.execute_script("return document.documentElement.scrollWidth - document.documentElement.clientWidth")
+            width = b.driver.execute_script(
+                "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
+            )
             problems += [f"{page} is {width} wider than the screen"] if width > 0 else []
     problems += b.errors()
-    problems += [f"asked for {u}" for u in b.asked() if not u.startswith((f"http://127.0.0.1:{w.port}/", "about:", "data:", "blob:"))]
+    problems += [
+        f"asked for {u}"
+        for u in b.asked()
+        if not u.startswith((f"http://127.0.0.1:{w.port}/", "about:", "data:", "blob:"))
+    ]
     assert b.driver.title != "owned"
     assert not problems, f"{len(problems)}:\n" + "\n".join(problems[:40])
 
@@ -591,8 +918,15 @@ def test_budgets_hold(w, b):
         over.extend([what] * (n > most))
 
     def hosts(first, count, **times):
-        return [alert(f"Alert{i % 60}", {"cluster": f"eu{i % 3}", "instance": f"host{i}:9100", "severity": "warning"},
-                      {"summary": f"host{i} is slow"}, **times) for i in range(first, first + count)]
+        return [
+            alert(
+                f"Alert{i % 60}",
+                {"cluster": f"eu{i % 3}", "instance": f"host{i}:9100", "severity": "warning"},
+                {"summary": f"host{i} is slow"},
+                **times,
+            )
+            for i in range(first, first + count)
+        ]
 
     for at in range(0, 20_000, 2000):
         post_alerts(s.port, *hosts(at, 2000))
@@ -601,18 +935,47 @@ def test_budgets_hold(w, b):
     b.see("20000 firing")
     b.shot("20000 alerts")
     packed = lambda path: len(call(s.port, "GET", path, headers={"Accept-Encoding": "gzip"})[2])
-    size = {f: packed("/assets/" + f) for f in ["index.html", "icon.svg", *os.listdir(os.path.join(BIN, "ui", "bundle"))] if not f.endswith(".txt")}
-    loaded = b.driver.execute_script("return performance.getEntriesByType('resource').map((r) => r.name.split('/').pop())")
-    budget("packed until alerts are drawn", sum(size.get(f, 0) for f in {"index.html", *loaded}), 40_000)
-    budget("with charts, without the editor", sum(n for f, n in size.items() if "editor" not in f), 100_000)
+    size = {
+        f: packed("/assets/" + f)
+        for f in ["index.html", "icon.svg", *os.listdir(os.path.join(BIN, "ui", "bundle"))]
+        if not f.endswith(".txt")
+    }
+    loaded = b.driver.execute_script(
+        "return performance.getEntriesByType('resource').map((r) => r.name.split('/').pop())"
+    )
+    budget(
+        "packed until alerts are drawn",
+        sum(size.get(f, 0) for f in {"index.html", *loaded}),
+        40_000,
+    )
+    budget(
+        "with charts, without the editor",
+        sum(n for f, n in size.items() if "editor" not in f),
+        100_000,
+    )
     budget("everything", sum(size.values()), 260_000)
-    budget("growth of the binary", os.path.getsize(*glob.glob(f"{BIN}/CMakeFiles/tocsin_web.dir/**/embedded.S.o", recursive=True)), 400_000)
+    budget(
+        "growth of the binary",
+        os.path.getsize(
+            *glob.glob(f"{BIN}/CMakeFiles/tocsin_web.dir/**/embedded.S.o", recursive=True)
+        ),
+        400_000,
+    )
     budget("data for 20,000 alerts", packed("/api/v2/tocsin/groups"), 40_000)
-    budget("the document", b.driver.execute_script("return document.getElementsByTagName('*').length"), 3000, "nodes")
+    budget(
+        "the document",
+        b.driver.execute_script("return document.getElementsByTagName('*').length"),
+        3000,
+        "nodes",
+    )
     heap = b.heap()
     budget("heap", heap, 60_000_000)
-    for turn in range(60):  # 1 % of the alerts end or begin each time; one more begins, by which the refresh is seen
-        post_alerts(s.port, *hosts(100 * turn, 100, ends=time.time()), *hosts(20_000 + 101 * turn, 101))
+    for turn in range(
+        60
+    ):  # 1 % of the alerts end or begin each time; one more begins, by which the refresh is seen
+        post_alerts(
+            s.port, *hosts(100 * turn, 100, ends=time.time()), *hosts(20_000 + 101 * turn, 101)
+        )
         b.after("document.dispatchEvent(new Event('visibilitychange'))", f"{20_001 + turn} firing")
     budget("growth of the heap in the refreshes of ten minutes", b.heap() - heap, 5_000_000)
     assert not over, over
@@ -625,5 +988,9 @@ def test_types_hold():
     folder = os.path.join(scratch(), "ui")
     shutil.copytree(os.path.join(ROOT, "ui"), folder)
     os.symlink(modules, os.path.join(folder, "node_modules"))
-    done = subprocess.run([os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", folder], stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    done = subprocess.run(
+        [os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", folder],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
     assert done.returncode == 0, done.stdout.decode()[:3000]

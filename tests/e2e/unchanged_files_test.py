@@ -1,4 +1,5 @@
 """Files and pages that are unusual, and that Prometheus takes. Each is a difference that a comparison with 3.14 has shown."""
+
 import http.server
 import os
 import struct
@@ -9,7 +10,11 @@ import urllib.parse
 from harness import *
 from protobuf_lib import field, varint
 
-TEXT, OPENMETRICS, PROTOBUF = "text/plain", "application/openmetrics-text", "application/vnd.google.protobuf"
+TEXT, OPENMETRICS, PROTOBUF = (
+    "text/plain",
+    "application/openmetrics-text",
+    "application/vnd.google.protobuf",
+)
 HISTOGRAM = b'# TYPE h histogram\nh_bucket{le="+Inf"} 3\nh_sum 4\nh_count 3\n'
 PATIENCE = 60
 
@@ -26,7 +31,9 @@ class Page(http.server.BaseHTTPRequestHandler):
 class Scraped:
     """A server with one target, whose page may be changed."""
 
-    def __init__(self, page, kind=TEXT, job="", rules="", host="127.0.0.1", feature="exemplar-storage"):
+    def __init__(
+        self, page, kind=TEXT, job="", rules="", host="127.0.0.1", feature="exemplar-storage"
+    ):
         self.target = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page)
         self.target.answer = kind, page
         threading.Thread(target=self.target.serve_forever, daemon=True).start()
@@ -34,16 +41,28 @@ class Scraped:
         folder = scratch()
         with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(rules)
-        self.server = Server(self.config(job), storage=folder,
-                             extra=["--storage.tsdb.path=" + scratch(), "--enable-feature=" + feature, "--web.enable-lifecycle",
-                                    "--scrape.discovery-reload-interval=100ms"])
+        self.server = Server(
+            self.config(job),
+            storage=folder,
+            extra=[
+                "--storage.tsdb.path=" + scratch(),
+                "--enable-feature=" + feature,
+                "--web.enable-lifecycle",
+                "--scrape.discovery-reload-interval=100ms",
+            ],
+        )
 
     def config(self, job):
-        return ("global: {scrape_interval: 1s, evaluation_interval: 200ms}\nrule_files: [rules.yml]\n"
-                "scrape_configs: [{job_name: j, static_configs: [{targets: ['%s']}], %s}]" % (self.address, job))
+        return (
+            "global: {scrape_interval: 1s, evaluation_interval: 200ms}\nrule_files: [rules.yml]\n"
+            "scrape_configs: [{job_name: j, static_configs: [{targets: ['%s']}], %s}]"
+            % (self.address, job)
+        )
 
     def ask(self, path, **parameters):
-        return get_json(self.server.port, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")["data"]
+        return get_json(self.server.port, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")[
+            "data"
+        ]
 
     def finds(self, query):
         return wait_for(query, lambda: self.ask("query", query=query)["result"], PATIENCE)
@@ -57,7 +76,12 @@ def double(number, value):
 
 
 def family(name, *histograms):
-    message = field(1, name) + field(3, 4) + b"".join(field(4, field(7, h)) for h in histograms) + field(5, "seconds")
+    message = (
+        field(1, name)
+        + field(3, 4)
+        + b"".join(field(4, field(7, h)) for h in histograms)
+        + field(5, "seconds")
+    )
     return varint(len(message)) + message
 
 
@@ -102,12 +126,19 @@ def test_comments_are_read_again_in_another_format():
 
 def test_a_converted_histogram_keeps_its_time():
     t = int(time.time()) - 10
-    s = Scraped(b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t, job="convert_classic_histograms_to_nhcb: true")
+    s = Scraped(
+        b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t,
+        job="convert_classic_histograms_to_nhcb: true",
+    )
     assert s.finds("h[1h]")[0]["histograms"][0][0] == t
 
 
 def test_a_native_histogram_has_the_exemplars_of_its_classic_buckets():
-    exemplar = field(1, field(1, "trace") + field(2, "x")) + double(2, 1) + field(3, field(1, int(time.time())))
+    exemplar = (
+        field(1, field(1, "trace") + field(2, "x"))
+        + double(2, 1)
+        + field(3, field(1, int(time.time())))
+    )
     bucket = field(3, field(1, 1) + double(2, 1) + field(3, exemplar))
     s = Scraped(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
     found = wait_for("an exemplar", lambda: s.ask("query_exemplars", query="h"), PATIENCE)
@@ -115,7 +146,11 @@ def test_a_native_histogram_has_the_exemplars_of_its_classic_buckets():
 
 
 def test_empty_buckets_and_families_do_not_count():
-    s = Scraped(family("none") + family("h", native()), PROTOBUF, "scrape_native_histograms: true, native_histogram_bucket_limit: 2")
+    s = Scraped(
+        family("none") + family("h", native()),
+        PROTOBUF,
+        "scrape_native_histograms: true, native_histogram_bucket_limit: 2",
+    )
     assert s.finds("h")[0]["histogram"][1]["buckets"] == [[0, "0.5", "1", "1"], [0, "4", "8", "1"]]
     assert list(s.ask("metadata")) == ["h"]
 
@@ -130,47 +165,75 @@ def test_extra_metrics_end_when_they_are_switched_off():
 
 
 def test_a_file_needs_no_job():
-    server = Server("global: {scrape_interval: 5s}", extra=["--web.enable-lifecycle"], binary=os.path.abspath(TOCSIN),
-                    preexec=lambda folder=scratch(): os.chdir(folder))
+    server = Server(
+        "global: {scrape_interval: 5s}",
+        extra=["--web.enable-lifecycle"],
+        binary=os.path.abspath(TOCSIN),
+        preexec=lambda folder=scratch(): os.chdir(folder),
+    )
     os.truncate(server.config_path, 0)
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
 def test_numbers_meant_as_no_limit_end_nothing():
-    server = Server("scrape_configs: []", extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle",
-                                                 "--enable-feature=exemplar-storage", f"--query.max-concurrency={2 ** 63 - 1}"])
+    server = Server(
+        "scrape_configs: []",
+        extra=[
+            "--storage.tsdb.path=" + scratch(),
+            "--web.enable-lifecycle",
+            "--enable-feature=exemplar-storage",
+            f"--query.max-concurrency={2**63 - 1}",
+        ],
+    )
     with open(server.config_path, "w", encoding="utf-8") as f:
-        f.write("storage: {exemplars: {max_exemplars: %d}}" % (2 ** 63 - 1))
+        f.write("storage: {exemplars: {max_exemplars: %d}}" % (2**63 - 1))
     status, _, body = call(server.port, "POST", "/-/reload")
     assert status == 500 and b"max_exemplars must be at most" in body, body
 
 
 def test_a_default_regex_is_not_shown():
-    s = Scraped(b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]")
+    s = Scraped(
+        b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
+    )
     assert "regex" not in s.ask("status/config")["yaml"]  # keepequal could not be loaded with it
 
 
 def test_a_rule_over_its_limit_makes_no_series():
-    s = Scraped(b'a{n="1"} 1\na{n="2"} 1\n', rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]")
-    wait_for("the refusal", lambda: s.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series", PATIENCE)
+    s = Scraped(
+        b'a{n="1"} 1\na{n="2"} 1\n',
+        rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]",
+    )
+    wait_for(
+        "the refusal",
+        lambda: s.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series",
+        PATIENCE,
+    )
     assert "r" not in s.ask("label/__name__/values")
 
 
 def test_merges_of_rule_files_bring_what_is_missing():
-    s = Scraped(b"", rules="""
+    s = Scraped(
+        b"",
+        rules="""
 groups:
 - name: g
   rules:
   - &rule {alert: A, expr: up, labels: &usual {team: db, severity: low}}
   - {alert: B, labels: &urgent {<<: *usual, severity: high}, <<: *rule}
   - {<<: *rule, alert: C, labels: {team: web, <<: [*urgent, *usual]}}
-""")
+""",
+    )
     got = [(r["name"], r["labels"]["team"], r["labels"]["severity"]) for r in s.rules()]
     assert got == [("A", "db", "low"), ("B", "db", "high"), ("C", "web", "high")], got
 
 
 def test_templates_see_histograms():
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
-    s = Scraped(HISTOGRAM, job="convert_classic_histograms_to_nhcb: true",
-                rules="groups: [{name: g, rules: [{alert: A, expr: h, annotations: {a: '%s'}}]}]" % text)
-    assert wait_for("the alert", lambda: s.rules()[0]["alerts"], PATIENCE)[0]["annotations"] == {"a": "3 4"}
+    s = Scraped(
+        HISTOGRAM,
+        job="convert_classic_histograms_to_nhcb: true",
+        rules="groups: [{name: g, rules: [{alert: A, expr: h, annotations: {a: '%s'}}]}]" % text,
+    )
+    assert wait_for("the alert", lambda: s.rules()[0]["alerts"], PATIENCE)[0]["annotations"] == {
+        "a": "3 4"
+    }

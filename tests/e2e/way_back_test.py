@@ -1,6 +1,7 @@
 """The way back: three tocsin nodes become three of Debian's Alertmanagers, one at a time, on their directories and under a steady
 stream of alerts. One silence comes from a snapshot of Alertmanager 0.33.0 and has matcher sets only: an older node that is given it
 as it is would mute everything."""
+
 import threading
 
 import pytest
@@ -21,8 +22,15 @@ def snapshot_of_a_later_alertmanager():
     """MeshSilence {1 Silence {1 id, 3 starts, 4 ends, 5 updated, 8 by, 9 comment, 11 matcher_sets}, 2 expires}."""
     now = time.time()
     matchers = field(1, field(2, "alertname") + field(3, "quiet"))
-    record = (field(1, ONLY_SETS) + field(3, stamp(now - 60)) + field(4, stamp(now + 3600)) + field(5, stamp(now - 60)) +
-              field(8, "later") + field(9, "sets only") + field(11, matchers))
+    record = (
+        field(1, ONLY_SETS)
+        + field(3, stamp(now - 60))
+        + field(4, stamp(now + 3600))
+        + field(5, stamp(now - 60))
+        + field(8, "later")
+        + field(9, "sets only")
+        + field(11, matchers)
+    )
     mesh = field(1, record) + field(2, stamp(now + 7200))
     return varint(len(mesh)) + mesh
 
@@ -54,7 +62,9 @@ class Opening(Cluster):
 
 def test_back_to_alertmanager_nothing_is_lost_or_said_twice():
     c = Opening()
-    ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {ONLY_SETS}
+    ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {
+        ONLY_SETS
+    }
     names = [f"steady{i}" for i in range(100)]
     c.fire(names)
     c.expect_once(names, quiet=1)

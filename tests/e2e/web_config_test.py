@@ -1,4 +1,5 @@
 """The web configuration file: TLS, client certificates, users, headers, rate limit, and their change while serving."""
+
 import base64
 import ssl
 
@@ -28,9 +29,11 @@ class Web:
         self.server = Server(QUIET, extra=[f"--web.config.file={self.path}"], wait=False)
         self.port = self.server.port
         if wait:
+
             def bound():
                 assert self.server.alive(), self.server.output()
                 return "Listening on" in self.server.output()
+
             wait_for("the listener", bound, 20)
 
     def put(self, name, source):
@@ -45,7 +48,9 @@ class Web:
     def get(self, path="/-/healthy", user=None, password=None, headers=None):
         sent = dict(headers or {})
         if user is not None:
-            sent["Authorization"] = "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+            sent["Authorization"] = (
+                "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+            )
         return call(self.port, "GET", path, headers=sent)
 
 
@@ -59,7 +64,9 @@ def handshake(port, ca, client=None, path="/-/healthy", minimum=None, maximum=No
     if maximum:
         context.maximum_version = maximum
     connection = http.client.HTTPSConnection("localhost", port, timeout=10, context=context)
-    connection.sock = context.wrap_socket(socket.create_connection(("127.0.0.1", port), timeout=10), server_hostname="localhost")
+    connection.sock = context.wrap_socket(
+        socket.create_connection(("127.0.0.1", port), timeout=10), server_hostname="localhost"
+    )
     try:
         shown = connection.sock.getpeercert(True)
         connection.request("GET", path)
@@ -100,12 +107,18 @@ def test_tls_is_served_and_plain_http_is_not():
 def test_versions_outside_the_range_are_refused():
     ca = Authority("one")
     crt, key = ca.issue("server")
-    web = Web("tls_server_config: {cert_file: server_crt, key_file: server_key, min_version: TLS13}\n",
-              server_crt=crt, server_key=key)
+    web = Web(
+        "tls_server_config: {cert_file: server_crt, key_file: server_key, min_version: TLS13}\n",
+        server_crt=crt,
+        server_key=key,
+    )
     assert handshake(web.port, ca.crt)[0] == 200
     assert handshake_fails(web.port, ca.crt, maximum=ssl.TLSVersion.TLSv1_2)
-    web = Web("tls_server_config: {cert_file: server_crt, key_file: server_key, max_version: TLS12}\n",
-              server_crt=crt, server_key=key)
+    web = Web(
+        "tls_server_config: {cert_file: server_crt, key_file: server_key, max_version: TLS12}\n",
+        server_crt=crt,
+        server_key=key,
+    )
     assert handshake(web.port, ca.crt)[0] == 200
     assert handshake_fails(web.port, ca.crt, minimum=ssl.TLSVersion.TLSv1_3)
 
@@ -115,30 +128,52 @@ def test_client_certificates_are_asked_for_as_configured():
     crt, key = ca.issue("server")
     known, unknown = ca.issue("client"), stranger.issue("client")
     allowed = ca.issue("ops", san="DNS:ops.example,email:ops@example.com")
-    base = "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: %s%s}\n"
+    base = (
+        "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: %s%s}\n"
+    )
     with_ca = ", client_ca_file: ca_crt"
     for kind, extra, outcome in (
-            ("RequireAndVerifyClientCert", with_ca, {None: False, known: True, unknown: False}),
-            ("VerifyClientCertIfGiven", with_ca, {None: True, known: True, unknown: False}),
-            ("VerifyClientCertIfGiven", "", {None: True, known: False}),
-            ("VerifyClientCertIfGiven", with_ca + ", client_allowed_sans: [ops.example]", {None: False, allowed: True}),
-            ("RequireAndVerifyClientCert", with_ca + ", client_allowed_sans: []", {known: False, allowed: False}),
-            ("RequireAnyClientCert", "", {None: False, known: True, unknown: True}),
-            ("RequestClientCert", "", {None: True, known: True, unknown: True}),
-            ("RequireAndVerifyClientCert", with_ca + ", client_allowed_sans: [ops.example]",
-             {None: False, known: False, allowed: True})):
+        ("RequireAndVerifyClientCert", with_ca, {None: False, known: True, unknown: False}),
+        ("VerifyClientCertIfGiven", with_ca, {None: True, known: True, unknown: False}),
+        ("VerifyClientCertIfGiven", "", {None: True, known: False}),
+        (
+            "VerifyClientCertIfGiven",
+            with_ca + ", client_allowed_sans: [ops.example]",
+            {None: False, allowed: True},
+        ),
+        (
+            "RequireAndVerifyClientCert",
+            with_ca + ", client_allowed_sans: []",
+            {known: False, allowed: False},
+        ),
+        ("RequireAnyClientCert", "", {None: False, known: True, unknown: True}),
+        ("RequestClientCert", "", {None: True, known: True, unknown: True}),
+        (
+            "RequireAndVerifyClientCert",
+            with_ca + ", client_allowed_sans: [ops.example]",
+            {None: False, known: False, allowed: True},
+        ),
+    ):
         web = Web(base % (kind, extra), server_crt=crt, server_key=key, ca_crt=ca.crt)
         for client, good in outcome.items():
             who = os.path.basename(client[0]) if client else "nobody"
-            assert handshake_fails(web.port, ca.crt, client=client) != good, f"{kind}: {who}, expected {good}"
+            assert handshake_fails(web.port, ca.crt, client=client) != good, (
+                f"{kind}: {who}, expected {good}"
+            )
         web.server.kill()
 
 
 def test_the_key_usage_of_certificates_is_not_looked_at():
     ca = Authority("one")
-    server, client = (ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client"))
-    web = Web("tls_server_config: {cert_file: crt, key_file: key, client_auth_type: RequireAndVerifyClientCert, client_ca_file: ca}\n",
-              crt=server[0], key=server[1], ca=ca.crt)
+    server, client = (
+        ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client")
+    )
+    web = Web(
+        "tls_server_config: {cert_file: crt, key_file: key, client_auth_type: RequireAndVerifyClientCert, client_ca_file: ca}\n",
+        crt=server[0],
+        key=server[1],
+        ca=ca.crt,
+    )
     assert handshake(web.port, ca.crt, client=client)[0] == 200
 
 
@@ -153,6 +188,7 @@ def test_certificates_change_without_a_restart():
     def changed():
         status, _, shown = handshake(web.port, ca.crt)
         return status == 200 and shown != before
+
     wait_for("the new certificate", changed)
 
 
@@ -169,6 +205,7 @@ def test_a_key_that_goes_bad_refuses_requests_until_it_is_good_again():
             return handshake(web.port, ca.crt)[0] == 500
         except (ssl.SSLError, ConnectionError):
             return True
+
     wait_for("refusals", refuses)
     assert web.server.alive()
     web.put("server_key", key)
@@ -182,7 +219,13 @@ def test_users_need_their_password_on_every_path():
         assert (status, body) == (401, b"Unauthorized\n"), (path, status, body)
         assert headers["www-authenticate"] == "Basic", headers
         assert web.get(path, "ann", "secret")[0] in (200, 404), path
-    for user, password in (("ann", "wrong"), ("ann", ""), ("bob", "secret"), ("", "secret"), ("ANN", "secret")):
+    for user, password in (
+        ("ann", "wrong"),
+        ("ann", ""),
+        ("bob", "secret"),
+        ("", "secret"),
+        ("ANN", "secret"),
+    ):
         assert web.get("/-/healthy", user, password)[0] == 401, (user, password)
     for header in ("Basic", "Basic !!!", "Bearer x", "Basic " + base64.b64encode(b"ann").decode()):
         assert web.get("/-/healthy", headers={"Authorization": header})[0] == 401, header
@@ -201,15 +244,25 @@ def test_users_change_without_a_restart():
 
 
 def test_headers_are_sent_with_every_answer():
-    web = Web("http_server_config:\n  headers:\n    X-Frame-Options: deny\n    X-Content-Type-Options: nosniff\n"
-              "    Content-Security-Policy: default-src 'self'\n    Strict-Transport-Security: max-age=60\n"
-              "    X-XSS-Protection: 1; mode=block\n"
-              f"basic_auth_users: {{ann: '{SECRET}'}}\n")
-    for args in (("/-/healthy", "ann", "secret"), ("/api/v2/status", "ann", "secret"), ("/-/healthy",)):
+    web = Web(
+        "http_server_config:\n  headers:\n    X-Frame-Options: deny\n    X-Content-Type-Options: nosniff\n"
+        "    Content-Security-Policy: default-src 'self'\n    Strict-Transport-Security: max-age=60\n"
+        "    X-XSS-Protection: 1; mode=block\n"
+        f"basic_auth_users: {{ann: '{SECRET}'}}\n"
+    )
+    for args in (
+        ("/-/healthy", "ann", "secret"),
+        ("/api/v2/status", "ann", "secret"),
+        ("/-/healthy",),
+    ):
         _, headers, _ = web.get(*args)
-        for name, value in (("x-frame-options", "deny"), ("x-content-type-options", "nosniff"),
-                            ("content-security-policy", "default-src 'self'"), ("strict-transport-security", "max-age=60"),
-                            ("x-xss-protection", "1; mode=block")):
+        for name, value in (
+            ("x-frame-options", "deny"),
+            ("x-content-type-options", "nosniff"),
+            ("content-security-policy", "default-src 'self'"),
+            ("strict-transport-security", "max-age=60"),
+            ("x-xss-protection", "1; mode=block"),
+        ):
             assert headers.get(name) == value, (args, name, headers)
 
 
@@ -231,7 +284,9 @@ def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
         web.rewrite(bad)
         wait_for("500", lambda: web.get("/-/healthy", "ann", "secret")[0] == 500)
         assert web.get()[0] == 500
-        assert web.server.output().count("web configuration cannot be read") < 20, "one line per change, not per request"
+        assert web.server.output().count("web configuration cannot be read") < 20, (
+            "one line per change, not per request"
+        )
         web.rewrite(good)
         wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
         assert web.get()[0] == 401
@@ -244,11 +299,14 @@ def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
 def test_a_file_that_is_bad_at_start_ends_the_process():
     ca = Authority("one")
     crt, key = ca.issue("server")
-    for text in ("colour: red\n", "tls_server_config: {cert_file: server_crt}\n",
-                 "tls_server_config: {cert_file: nowhere, key_file: server_key}\n",
-                 "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: RequireAndVerifyClientCert}\n",
-                 "tls_server_config: {cert_file: server_crt, key_file: server_key, client_ca_file: ca_crt}\n",
-                 "basic_auth_users: {ann: plain}\n"):
+    for text in (
+        "colour: red\n",
+        "tls_server_config: {cert_file: server_crt}\n",
+        "tls_server_config: {cert_file: nowhere, key_file: server_key}\n",
+        "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: RequireAndVerifyClientCert}\n",
+        "tls_server_config: {cert_file: server_crt, key_file: server_key, client_ca_file: ca_crt}\n",
+        "basic_auth_users: {ann: plain}\n",
+    ):
         web = Web(text, wait=False, server_crt=crt, server_key=key, ca_crt=ca.crt)
         assert web.server.p.wait(20) == 1, (text, web.server.output())
         assert "level=ERROR" in web.server.output(), (text, web.server.output())

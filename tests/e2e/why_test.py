@@ -1,5 +1,6 @@
 """Why was somebody told, or nobody: nine alerts, each with its own fate, asked over the API and by tocsinctl; also after kill -9, and of a
 replica that did not send. And what replicas know of each other."""
+
 import datetime
 import pathlib
 import re
@@ -36,8 +37,17 @@ inhibit_rules:
 time_intervals:
 - {name: never, time_intervals: [{years: ['1999']}]}
 """
-FATES = {"Told": "pager/webhook[0] was told", "Silenced": "muted by silence", "Target": "by an inhibition rule, because", "Night": "time interval never",
-         "Nowhere": "no integration", "Dead": "connection refused", "Refused": "401", "Waits": "waits for its time", "Unknown": "No such alert fires"}
+FATES = {
+    "Told": "pager/webhook[0] was told",
+    "Silenced": "muted by silence",
+    "Target": "by an inhibition rule, because",
+    "Night": "time interval never",
+    "Nowhere": "no integration",
+    "Dead": "connection refused",
+    "Refused": "401",
+    "Waits": "waits for its time",
+    "Unknown": "No such alert fires",
+}
 
 
 def strict_sink():
@@ -49,7 +59,11 @@ def config(sink):
 
 
 def why(port, name, host=""):
-    status, _, body = call(port, "GET", f"/api/v2/tocsin/why?filter=alertname%3D%22{name}%22" + (host and f"&filter=host%3D{host}"))
+    status, _, body = call(
+        port,
+        "GET",
+        f"/api/v2/tocsin/why?filter=alertname%3D%22{name}%22" + (host and f"&filter=host%3D{host}"),
+    )
     assert status == 200, body
     return json.loads(body)[0]
 
@@ -75,15 +89,22 @@ def test_each_fate_has_its_true_reason_also_after_a_kill():
     post_alerts(s.port, *[alert(name) for name in [*FATES, "Source"] if name != "Unknown"])
     for name, words in FATES.items():
         true_reason(s.port, name, words)
-    _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "Dead"])
+    _, out, _ = run(
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "Dead"]
+    )
     assert "connection refused" in out and "-> dead" in out, out
-    time_of = lambda name: [step["text"] for step in why(s.port, name)["steps"] if step["step"] == "sent"]
+    time_of = lambda name: [
+        step["text"] for step in why(s.port, name)["steps"] if step["step"] == "sent"
+    ]
     before = time_of("Told")
     on_disk(s, b'{alertname="Told"}')
     s.kill()
     again = Server(config(sink), storage=s.folder)
     true_reason(again.port, "Told", FATES["Told"])
-    assert before[0] in [step["text"] for step in why(again.port, "Told")["steps"]], (before, why(again.port, "Told"))
+    assert before[0] in [step["text"] for step in why(again.port, "Told")["steps"]], (
+        before,
+        why(again.port, "Told"),
+    )
 
 
 RULES = """
@@ -105,14 +126,28 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 def test_an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels():
     folder = scratch()
     pathlib.Path(folder, "rules.yml").write_text(RULES)
-    s = Server(RULER + config(strict_sink()).replace('alertname="Dead"', 'team="db"'), storage=folder, extra=[f"--storage.tsdb.path={folder}/samples"])
+    s = Server(
+        RULER + config(strict_sink()).replace('alertname="Dead"', 'team="db"'),
+        storage=folder,
+        extra=[f"--storage.tsdb.path={folder}/samples"],
+    )
     true_reason(s.port, "Told", "when it has held for 1h", "soon")
     true_reason(s.port, "Told", "alert_relabel_configs drop such an alert", "test")
     true_reason(s.port, "Told", "Its rule does not hold for it now", "other")
     true_reason(s.port, "Broken", "Its rule fails: invalid regular expression")
     assert why(s.port, "Quiet")["labels"] == {"alertname": "Quiet", "cluster": "eu", "team": "db"}
     assert "-> dead" in str(why(s.port, "Quiet")) and "rule" not in why(s.port, "Unknown")["answer"]
-    _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "--date.format=relative", "alert", "why", "Told", "host=soon"])
+    _, out, _ = run(
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{s.port}",
+            "--date.format=relative",
+            "alert",
+            "why",
+            "Told",
+            "host=soon",
+        ]
+    )
     assert re.search(r"Its rule holds since \w+ ago, ", out), out
 
 
@@ -122,9 +157,17 @@ def test_nobody_was_told_comes_with_its_reason():
     post_alerts(s.port, alert("Rare"), alert("Waits"))
     on_disk(s, b"by silence " + id.encode())
     call(s.port, "DELETE", "/api/v2/silence/" + id)
-    true_reason(s.port, "Rare", f"Nobody was told. It was muted by silence {id} of ann. Its group for pager waits")
+    true_reason(
+        s.port,
+        "Rare",
+        f"Nobody was told. It was muted by silence {id} of ann. Its group for pager waits",
+    )
     post_alerts(s.port, alert("Waits", ends=time.time()))
-    true_reason(s.port, "Waits", "Nobody was told while it fired. It was over sooner than its group may wait")
+    true_reason(
+        s.port,
+        "Waits",
+        "Nobody was told while it fired. It was over sooner than its group may wait",
+    )
 
 
 def test_what_happened_is_told_newest_first():
@@ -132,7 +175,12 @@ def test_what_happened_is_told_newest_first():
     s = Server(config(sink))
     post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
     ask = lambda query: events(s.port, query)
-    wait_for("both attempts", lambda: len({e["receiver"] for e in ask("kind=notification")}) == 2, 20, 0.1)
+    wait_for(
+        "both attempts",
+        lambda: len({e["receiver"] for e in ask("kind=notification")}) == 2,
+        20,
+        0.1,
+    )
     told = ask("filter=alertname%3DTold")
     assert [e["kind"] for e in told] == ["notification", "group", "alert"], told
     assert told[0]["ok"] and not ask("filter=alertname%3DDead&kind=notification")[0]["ok"]
@@ -144,7 +192,10 @@ def test_changes_and_due_groups_are_told_while_they_are_news():
     texts = lambda query: [e["text"] for e in reversed(events(s.port, query))]
     for value in range(20):
         for sender in "ab":
-            post_alerts(s.port, {**alert("Told", {}, {"value": str(value)}), "generatorURL": f"http://{sender}/"})
+            post_alerts(
+                s.port,
+                {**alert("Told", {}, {"value": str(value)}), "generatorURL": f"http://{sender}/"},
+            )
     changes = ['changed {alertname="Told"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
     assert texts("kind=alert")[1:] == changes, texts("kind=alert")
     true_reason(s.port, "Told", FATES["Told"])
@@ -152,16 +203,28 @@ def test_changes_and_due_groups_are_told_while_they_are_news():
     true_reason(s.port, "Told", FATES["Told"], "b")
     post_alerts(s.port, host("b", ends=time.time()))
     true_reason(s.port, "Told", "its end was told", "b")
-    assert texts("kind=group&receiver=pager") == ['due to tell pager of %s {alertname="Told"}' % n for n in ("1 alert", "2 alerts")]
-    made = get_json(s.port, "/api/v2/silence/" + post_silence(s.port, silence({"a": "b"}, author="ann")))
+    assert texts("kind=group&receiver=pager") == [
+        'due to tell pager of %s {alertname="Told"}' % n for n in ("1 alert", "2 alerts")
+    ]
+    made = get_json(
+        s.port, "/api/v2/silence/" + post_silence(s.port, silence({"a": "b"}, author="ann"))
+    )
     post_silence(s.port, {**made, "comment": "other"})
-    assert texts("kind=silence")[1] == f'silence changed by ann: other (a="b") until {made["endsAt"]}', texts("kind=silence")
+    assert (
+        texts("kind=silence")[1] == f'silence changed by ann: other (a="b") until {made["endsAt"]}'
+    ), texts("kind=silence")
     before = texts("kind=alert")
     s.stop()
     s = Server(config(strict_sink()), storage=s.folder)
     assert texts("kind=alert") == before
     post_alerts(s.port, alert("Told", {}, {"value": "new"}), alert("Nowhere"))
-    wait_for("one change more", lambda: [t.split()[0] for t in sorted(texts("kind=alert")[len(before):])] == ["changed", "fires"])
+    wait_for(
+        "one change more",
+        lambda: (
+            [t.split()[0] for t in sorted(texts("kind=alert")[len(before) :])]
+            == ["changed", "fires"]
+        ),
+    )
 
 
 def test_what_has_not_changed_is_not_sent_again():
@@ -181,13 +244,23 @@ def sent(port, name):
 def test_that_its_group_was_told_does_not_mean_that_an_alert_was():
     s = Server(config(strict_sink()))
     post_silence(s.port, silence({"host": "quiet"}))
-    post_alerts(s.port, alert("Rare", {"host": "first"}), alert("Rare", {"host": "quiet"}), alert("Both"), alert("Source"))
+    post_alerts(
+        s.port,
+        alert("Rare", {"host": "first"}),
+        alert("Rare", {"host": "quiet"}),
+        alert("Both"),
+        alert("Source"),
+    )
     true_reason(s.port, "Rare", "pager/webhook[0] was told", "first")
     assert "told of 1 alert " in str(why(s.port, "Rare", "first"))
     assert "not in the last notification" in str(why(s.port, "Rare", "quiet"))
     post_alerts(s.port, alert("Rare", {"host": "late"}))
-    true_reason(s.port, "Rare", "Nobody was told. Its group for pager waits for its time, 2", "late")
-    true_reason(s.port, "Both", "pager/webhook[0] was told. The route to strict is active only during")
+    true_reason(
+        s.port, "Rare", "Nobody was told. Its group for pager waits for its time, 2", "late"
+    )
+    true_reason(
+        s.port, "Both", "pager/webhook[0] was told. The route to strict is active only during"
+    )
     totals = get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
     assert (totals["active"], totals["muted"]) == (1, 0), totals
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
@@ -198,9 +271,18 @@ def test_the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out()
     id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
     post_alerts(s.port, alert("Silenced"))
     on_disk(s, b"by silence " + id.encode())
-    post_alerts(s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3))
+    post_alerts(
+        s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
+    )
     true_reason(s.port, "Silenced", f"It was muted by silence {id} of ann. Nobody was told")
-    wait_for("its end", lambda: [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")] != ["fires"], 30)
+    wait_for(
+        "its end",
+        lambda: (
+            [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")]
+            != ["fires"]
+        ),
+        30,
+    )
 
 
 def host(name, **times):
@@ -218,7 +300,12 @@ def test_the_past_is_not_judged_by_the_routes_of_today():
     assert "(1 resolved)" in told[0] and "resolved" not in told[-1], told
     pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "Told"))
     assert call(s.port, "POST", "/-/reload")[0] == 200
-    true_reason(s.port, "Told", "was told that it fired (by a route that it does not take now); its end was told", "over")
+    true_reason(
+        s.port,
+        "Told",
+        "was told that it fired (by a route that it does not take now); its end was told",
+        "over",
+    )
     true_reason(s.port, "Told", "was told (by a route", "on")
 
 
@@ -242,10 +329,16 @@ def test_each_alert_of_a_group_has_its_own_story():
 
 def test_what_is_cut_or_not_listed_is_not_called_told():
     s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
-    post_alerts(s.port, *[alert("Refused", {"host": h}) for h in "ab"], *[host(f"h{i:03}") for i in range(130)])
+    post_alerts(
+        s.port,
+        *[alert("Refused", {"host": h}) for h in "ab"],
+        *[host(f"h{i:03}") for i in range(130)],
+    )
     true_reason(s.port, "Refused", "max_alerts cut it", "b")
     true_reason(s.port, "Told", FATES["Told"], "h129")
-    post_alerts(s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time()))
+    post_alerts(
+        s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time())
+    )
     true_reason(s.port, "Refused", "was told that it fired; its end is not sent", "a")
     true_reason(s.port, "Told", "whether of this alert is not known", "h129")
 
@@ -274,8 +367,16 @@ def test_a_replica_that_was_away_knows_when_an_alert_ended():
     post_alerts(here.port, alert("Missed", ends=time.time()))
     away.restart()
     for name in ("Told", "Missed"):
-        wait_for("its story", lambda n=name: "was told that it fired; its end was told" in why(away.port, n)["answer"], 60)
-    said = lambda: datetime.datetime.strptime(why(away.port, "Told")["answer"].split()[3][:-1], "%Y-%m-%dT%H:%M:%S.%f%z").timestamp()
+        wait_for(
+            "its story",
+            lambda n=name: (
+                "was told that it fired; its end was told" in why(away.port, n)["answer"]
+            ),
+            60,
+        )
+    said = lambda: datetime.datetime.strptime(
+        why(away.port, "Told")["answer"].split()[3][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
+    ).timestamp()
     wait_for("the time of its end", lambda: said() < ended + 0.01, 20)
     assert "resolved" not in sent(away.port, "Told")[0]
 
@@ -296,16 +397,27 @@ def test_a_replica_that_had_left_under_its_name_hears_what_it_missed():
 
 def test_a_receiver_that_hangs_was_not_reached():
     with socket.create_server(("127.0.0.1", 0)) as mute:
-        s = Server(config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/"))
+        s = Server(
+            config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/")
+        )
         post_alerts(s.port, alert("Dead"))
-        wait_for("the reason", lambda: "dead/webhook[0] was not reached" in why(s.port, "Dead")["answer"], 60, 0.2)
+        wait_for(
+            "the reason",
+            lambda: "dead/webhook[0] was not reached" in why(s.port, "Dead")["answer"],
+            60,
+            0.2,
+        )
 
 
 def test_a_torn_end_of_the_file_costs_nothing_that_comes_later():
     s = Server(config(strict_sink()))
     for host in ("before", "after"):
         post_alerts(s.port, alert("Waits", {"host": host}))
-        post_alerts(s.port, alert("Waits", {"host": host}, ends=time.time() - 1), alert("Waits", {"last": host + " all"}))
+        post_alerts(
+            s.port,
+            alert("Waits", {"host": host}, ends=time.time() - 1),
+            alert("Waits", {"last": host + " all"}),
+        )
         path = on_disk(s, f"{host} all".encode())
         s.kill()
         path.write_bytes(path.read_bytes() + b"\x7f\x00")
@@ -317,8 +429,12 @@ def test_labels_steer_no_terminal_and_hide_no_group():
     s = Server(config(strict_sink()))
     name = 'a:{"b\x1b[2J\n'
     post_alerts(s.port, alert(name, {"host": "odd"}))
-    assert wait_for("the notification", lambda: events(s.port, "kind=notification"), 20)[0]["labels"] == {"alertname": name}
-    _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "host=odd"])
+    assert wait_for("the notification", lambda: events(s.port, "kind=notification"), 20)[0][
+        "labels"
+    ] == {"alertname": name}
+    _, out, _ = run(
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "host=odd"]
+    )
     assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
 
 
@@ -330,7 +446,11 @@ def test_replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
         true_reason(s.port, "Rare", "pager/webhook[0] was told")
     both = Server(text, cluster=addresses[2], extra=[f"--cluster.peer={a}" for a in addresses[:2]])
     post_alerts(both.port, alert("Rare"))
-    wait_for("the reason", lambda: "twice" in [step["step"] for step in why(both.port, "Rare")["steps"]], 60)
+    wait_for(
+        "the reason",
+        lambda: "twice" in [step["step"] for step in why(both.port, "Rare")["steps"]],
+        60,
+    )
 
 
 def test_alerts_are_counted_by_hour_route_and_muter():
@@ -338,15 +458,29 @@ def test_alerts_are_counted_by_hour_route_and_muter():
     own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
     id = post_silence(s.port, silence({"alertname": "Both"}))
     ago = lambda hours: time.time() - hours * 3600
-    post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5)), alert("Told", {"host": "b"}, starts=ago(1.5)), alert("Both"))
+    post_alerts(
+        s.port,
+        alert("Told", {"host": "a"}, starts=ago(4.5)),
+        alert("Told", {"host": "b"}, starts=ago(1.5)),
+        alert("Both"),
+    )
     post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
-    post_alerts(s.port, alert("Told", {"host": "a"}))  # of its first life only the history knows now
+    post_alerts(
+        s.port, alert("Told", {"host": "a"})
+    )  # of its first life only the history knows now
     group = own("groups?filter=host%3Db")["groups"][0]
     b = group["examples"][0]["fingerprint"]
-    assert own(f"day?ids={group['id']},{b},0,nonsense") == {group["id"]: [0] * 19 + [1, 1, 1, 2, 2], b: [0] * 22 + [1, 1], "0": [0] * 24}
+    assert own(f"day?ids={group['id']},{b},0,nonsense") == {
+        group["id"]: [0] * 19 + [1, 1, 1, 2, 2],
+        b: [0] * 22 + [1, 1],
+        "0": [0] * 24,
+    }
     routes = own("routes?filter=alertname%3DBoth")["routes"]
     assert (routes[0]["own"], routes[0]["all"]) == (2, 3), routes
-    assert [(r["receiver"], r["own"]) for r in routes if r["taken"]] == [("strict", 1), ("pager", 1)], routes
+    assert [(r["receiver"], r["own"]) for r in routes if r["taken"]] == [
+        ("strict", 1),
+        ("pager", 1),
+    ], routes
     assert own("mutes") == {id: 1}
 
 
@@ -357,14 +491,21 @@ def test_every_replica_knows_what_one_of_them_did():
     for node in c.nodes:
         for name, words in FATES.items():
             true_reason(node.port, name, words)
-    wait_for("the same account of who was told", lambda: sent(c.nodes[0].port, "Told") == sent(c.nodes[1].port, "Told") and
-             " by " in sent(c.nodes[0].port, "Told")[0])
+    wait_for(
+        "the same account of who was told",
+        lambda: (
+            sent(c.nodes[0].port, "Told") == sent(c.nodes[1].port, "Told")
+            and " by " in sent(c.nodes[0].port, "Told")[0]
+        ),
+    )
     c.nodes[1].kill()
     post_silence(c.nodes[0].port, silence({"alertname": "x"}, comment="meanwhile"))
     c.nodes[1].restart()
     for name, words in FATES.items():
         true_reason(c.nodes[1].port, name, words)
-    silences = lambda: [e["text"] for e in get_json(c.nodes[1].port, "/api/v2/tocsin/events?kind=silence")["events"]]
+    silences = lambda: [
+        e["text"] for e in get_json(c.nodes[1].port, "/api/v2/tocsin/events?kind=silence")["events"]
+    ]
     wait_for("what it missed", lambda: any("meanwhile" in text for text in silences()))
     assert len(silences()) == len(set(silences())) == 2, silences()
 
@@ -377,28 +518,60 @@ def test_replicas_that_differ_or_are_gone_are_named():
     c = Cluster("tocsin", "tocsin", "tocsin", "am")
     ask = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
     names = {node.port: node.status()["name"] for node in c.nodes}
-    alike = lambda: all(ask(n)["agree"] and len([r for r in ask(n)["replicas"] if "version" in r]) == 3 for n in c.nodes[:3])
+    alike = lambda: all(
+        ask(n)["agree"] and len([r for r in ask(n)["replicas"] if "version" in r]) == 3
+        for n in c.nodes[:3]
+    )
     wait_for("three replicas that agree", alike, 20)
     post_silence(c.nodes[0].port, silence({"alertname": "x"}))
-    wait_for("the silence everywhere", lambda: alike() and {r["silences"] for r in ask(c.nodes[0])["replicas"] if "version" in r} == {1})
+    wait_for(
+        "the silence everywhere",
+        lambda: (
+            alike()
+            and {r["silences"] for r in ask(c.nodes[0])["replicas"] if "version" in r} == {1}
+        ),
+    )
     with open(c.nodes[2].config_path, "a", encoding="utf-8") as f:
         f.write("# other\n")
     assert call(c.nodes[2].port, "POST", "/-/reload")[0] == 200
     odd = names[c.nodes[2].port]
     for node in c.nodes[:3]:
-        wait_for("the odd one to be named", lambda n=node: replicas(n.port)[odd] == ["has another configuration"])
+        wait_for(
+            "the odd one to be named",
+            lambda n=node: replicas(n.port)[odd] == ["has another configuration"],
+        )
         assert [t for t in replicas(node.port).values() if t] == [["has another configuration"]]
     c.nodes[2].kill()
-    wait_for("the dead one to be named", lambda: replicas(c.nodes[0].port)[odd] == ["does not answer"], 30)
+    wait_for(
+        "the dead one to be named",
+        lambda: replicas(c.nodes[0].port)[odd] == ["does not answer"],
+        30,
+    )
     c.nodes[1].stop()
-    wait_for("who said good-bye is not missed", lambda: names[c.nodes[1].port] not in replicas(c.nodes[0].port), 30)
+    wait_for(
+        "who said good-bye is not missed",
+        lambda: names[c.nodes[1].port] not in replicas(c.nodes[0].port),
+        30,
+    )
 
 
 def test_why_names_an_acknowledgement_until_the_alert_resolves():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Told"))
     true_reason(s.port, "Told", FATES["Told"])
-    assert run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "ack", "Told", "--author=ann"])[0] == 0
+    assert (
+        run(
+            [
+                TOCSINCTL,
+                f"--alertmanager.url=http://127.0.0.1:{s.port}",
+                "alert",
+                "ack",
+                "Told",
+                "--author=ann",
+            ]
+        )[0]
+        == 0
+    )
     assert "The alert is acknowledged by ann" in why(s.port, "Told")["answer"]
     post_alerts(s.port, alert("Told", ends=time.time()))
     wait_for("the resolution", lambda: "It was resolved" in why(s.port, "Told")["answer"])
@@ -406,9 +579,15 @@ def test_why_names_an_acknowledgement_until_the_alert_resolves():
 
 
 def test_one_that_never_met_its_peers_says_so():
-    s = Server("route: {receiver: all}\nreceivers: [{name: all}]\n", cluster=f"127.0.0.1:{free_port()}",
-               extra=[f"--cluster.peer=127.0.0.1:{free_port()}", "--cluster.settle-timeout=0s"])
-    wait_for("the trouble", lambda: list(replicas(s.port).values()) == [["has never reached 1 of its peers"]])
+    s = Server(
+        "route: {receiver: all}\nreceivers: [{name: all}]\n",
+        cluster=f"127.0.0.1:{free_port()}",
+        extra=[f"--cluster.peer=127.0.0.1:{free_port()}", "--cluster.settle-timeout=0s"],
+    )
+    wait_for(
+        "the trouble",
+        lambda: list(replicas(s.port).values()) == [["has never reached 1 of its peers"]],
+    )
 
 
 def test_replicas_that_are_stopped_at_once_end_at_once():

@@ -13,8 +13,9 @@ static void again(const struct claim_message *m)
     if (!claim_batch_add(&b, m))
         abort();
     claim_reader_init(&r, buf_view(&b.bytes));
-    if (!claim_reader_next(&r, &same) || r.rest.n || same.kind != m->kind || same.key != m->key || same.serial != m->serial ||
-        same.wait_ms != m->wait_ms || wire_time_cmp(same.seen, m->seen) != 0)
+    if (!claim_reader_next(&r, &same) || r.rest.n || same.kind != m->kind || same.key != m->key ||
+        same.serial != m->serial || same.wait_ms != m->wait_ms ||
+        wire_time_cmp(same.seen, m->seen) != 0)
         abort();
     claim_batch_deinit(&b);
 }

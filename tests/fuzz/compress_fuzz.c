@@ -21,11 +21,21 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err;
     bool ok = false;
     switch (data[0] % 5) {
-    case 0: ok = snappy_decode(in, limit, &out, &err); break;
-    case 1: ok = zstd_decode(in, limit, &out, &err); break;
-    case 2: ok = gzip_decode(in, limit, &out, &err); break;
-    case 3: ok = zlib_decode(in, limit, &out, &err); break;
-    default: ok = base64_decode(in, (enum base64_shape)(data[0] / 5 % 4), &out); break;
+    case 0:
+        ok = snappy_decode(in, limit, &out, &err);
+        break;
+    case 1:
+        ok = zstd_decode(in, limit, &out, &err);
+        break;
+    case 2:
+        ok = gzip_decode(in, limit, &out, &err);
+        break;
+    case 3:
+        ok = zlib_decode(in, limit, &out, &err);
+        break;
+    default:
+        ok = base64_decode(in, (enum base64_shape)(data[0] / 5 % 4), &out);
+        break;
     }
     if (ok ? out.n > limit && data[0] % 5 != 4 : out.n != 0)
         abort();

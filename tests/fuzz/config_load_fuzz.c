@@ -7,7 +7,8 @@
 
 static void load(struct str text, enum matcher_mode mode)
 {
-    struct config_options options = { .path = STR_INIT("dir/alertmanager.yml"), .matcher_mode = mode,
+    struct config_options options = { .path = STR_INIT("dir/alertmanager.yml"),
+                                      .matcher_mode = mode,
                                       .tsdb_path_given = text.n % 2 };
     struct notices notices;
     struct config *c = NULL;
@@ -36,7 +37,8 @@ static void load_as_two_files(struct str text)
     size_t at = str_find(text, STR("\n---\n"));
     const struct config_input inputs[] = {
         { .path = STR_INIT("a/first.yml"), .text = str_sub(text, 0, at) },
-        { .path = STR_INIT("b/second.yml"), .text = at == STR_NPOS ? STR_EMPTY : str_from(text, at + 1) },
+        { .path = STR_INIT("b/second.yml"),
+          .text = at == STR_NPOS ? STR_EMPTY : str_from(text, at + 1) },
     };
     struct config *c = NULL;
     struct err err = { 0 };

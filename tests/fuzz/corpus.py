@@ -11,6 +11,7 @@ A search is not repeatable even with a fixed seed, because libFuzzer learns from
 including addresses. The tests therefore only replay. A search runs for TOCSIN_SECONDS (default
 600), and updates corpus/NAME.txt afterwards if TOCSIN_KEEP is set.
 """
+
 import os
 import string
 import subprocess
@@ -24,7 +25,11 @@ INPUT_BYTES_MAX, FILE_BYTES_MAX = 600, 24000
 
 def folders(name):
     """Folders with the kept inputs as files."""
-    by_hand, packed, unpacked = os.path.join(KEPT, name), os.path.join(KEPT, name + ".txt"), tempfile.mkdtemp()
+    by_hand, packed, unpacked = (
+        os.path.join(KEPT, name),
+        os.path.join(KEPT, name + ".txt"),
+        tempfile.mkdtemp(),
+    )
     if os.path.exists(packed):
         with open(packed, encoding="ascii") as lines:
             for number, line in enumerate(lines, 1):
@@ -36,11 +41,25 @@ def folders(name):
 def keep(program, found):
     """Chooses among the kept inputs and those in the folder `found`."""
     name, chosen, lines = os.path.basename(program), tempfile.mkdtemp(), []
-    subprocess.run([program, "-set_cover_merge=1", "-use_counters=0", f"-max_len={INPUT_BYTES_MAX}", f"-artifact_prefix={found}-",
-                    chosen, found, folders(name)[0]], check=True, capture_output=True)
+    subprocess.run(
+        [
+            program,
+            "-set_cover_merge=1",
+            "-use_counters=0",
+            f"-max_len={INPUT_BYTES_MAX}",
+            f"-artifact_prefix={found}-",
+            chosen,
+            found,
+            folders(name)[0],
+        ],
+        check=True,
+        capture_output=True,
+    )
     for entry in os.scandir(chosen):
         with open(entry, "rb") as f:
-            lines.append(urllib.parse.quote_from_bytes(f.read(), string.punctuation.replace("%", " ")) + "\n")
+            lines.append(
+                urllib.parse.quote_from_bytes(f.read(), string.punctuation.replace("%", " ")) + "\n"
+            )
     lines.sort(key=len)
     while sum(map(len, lines)) > FILE_BYTES_MAX:
         lines.pop()
@@ -52,7 +71,13 @@ def main(action, program):
     name = os.path.basename(program)
     found = os.path.join(os.path.dirname(os.path.dirname(program)), "corpus", name)
     os.makedirs(found, exist_ok=True)
-    options = ["-timeout=60", "-rss_limit_mb=2048", "-verbosity=0", "-print_funcs=0", f"-artifact_prefix={found}-"]
+    options = [
+        "-timeout=60",
+        "-rss_limit_mb=2048",
+        "-verbosity=0",
+        "-print_funcs=0",
+        f"-artifact_prefix={found}-",
+    ]
     if action == "search":
         options += [f"-max_total_time={os.environ.get('TOCSIN_SECONDS') or 600}", found]
     else:

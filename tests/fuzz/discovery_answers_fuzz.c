@@ -14,7 +14,8 @@ static const struct {
     const struct discovery_kind *kind;
     const char *config;
 } mechanisms[] = {
-    { &kubernetes_kind, "{role: pod, api_server: 'http://k', attach_metadata: {node: true, namespace: true, deployment: true, cronjob: true}}" },
+    { &kubernetes_kind, "{role: pod, api_server: 'http://k', attach_metadata: {node: true, "
+                        "namespace: true, deployment: true, cronjob: true}}" },
     { &kubernetes_kind, "{role: endpoints, api_server: 'http://k'}" },
     { &kubernetes_kind, "{role: endpointslice, api_server: 'http://k'}" },
     { &kubernetes_kind, "{role: node, api_server: 'http://k'}" },
@@ -41,8 +42,10 @@ static const struct {
     { &lightsail_kind, "{region: r, access_key: a, secret_key: b}" },
     { &azure_kind, "{subscription_id: s, tenant_id: t, client_id: c, client_secret: x}" },
     { &gce_kind, "{project: p, zone: z}" },
-    { &openstack_kind, "{identity_endpoint: 'http://o', userid: u, password: p, role: instance, region: R}" },
-    { &openstack_kind, "{identity_endpoint: 'http://o', userid: u, password: p, role: loadbalancer, region: R}" },
+    { &openstack_kind,
+      "{identity_endpoint: 'http://o', userid: u, password: p, role: instance, region: R}" },
+    { &openstack_kind,
+      "{identity_endpoint: 'http://o', userid: u, password: p, role: loadbalancer, region: R}" },
     { &scaleway_kind, "{role: instance, project_id: p, secret_key: s, access_key: a}" },
     { &scaleway_kind, "{role: baremetal, project_id: p, secret_key: s, access_key: a}" },
     { &digitalocean_kind, "{}" },
@@ -51,7 +54,8 @@ static const struct {
     { &linode_kind, "{}" },
     { &vultr_kind, "{}" },
     { &ionos_kind, "{datacenter_id: d}" },
-    { &ovhcloud_kind, "{application_key: k, application_secret: s, consumer_key: c, service: vps}" },
+    { &ovhcloud_kind,
+      "{application_key: k, application_secret: s, consumer_key: c, service: vps}" },
     { &outscale_kind, "{access_key: k, secret_key: s}" },
     { &stackit_kind, "{project: p}" },
     { &triton_kind, "{account: a, dns_suffix: d, endpoint: e}" },
@@ -68,11 +72,14 @@ static struct str next_answer(struct str *rest)
 
 static void answer(struct mechanism *m, struct ask *a, struct str bytes)
 {
-    static const struct http_header headers[] = { { STR_INIT("Content-Type"), STR_INIT("application/json") },
+    static const struct http_header headers[] = { { STR_INIT("Content-Type"),
+                                                    STR_INIT("application/json") },
                                                   { STR_INIT("X-Consul-Index"), STR_INIT("7") } };
-    a->answer = (struct answer){ .arrived = true, .status = 200, .headers = headers, .headers_count = 2 };
+    a->answer =
+        (struct answer){ .arrived = true, .status = 200, .headers = headers, .headers_count = 2 };
     if (a->streamed) {
-        a->answer.arrived = m->type->piece(m, a, str_sub(bytes, 0, bytes.n / 2)) && m->type->piece(m, a, str_from(bytes, bytes.n / 2));
+        a->answer.arrived = m->type->piece(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
+                            m->type->piece(m, a, str_from(bytes, bytes.n / 2));
     } else {
         if (a->kind == ASK_UDP || a->kind == ASK_TCP)
             buf_append(&a->answer.body, a->body.p, 2); /* the question's number */
@@ -122,11 +129,14 @@ static void prepare(void)
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
     memfs_put(files, STR("/etc/resolv.conf"), STR("nameserver 1.2.3.4\nsearch x\n"));
-    world = (struct mechanism_world){ .fs = memfs_fs(files), .stats = discovery_stats_new(NULL), .seed = 1 };
+    world = (struct mechanism_world){ .fs = memfs_fs(files),
+                                      .stats = discovery_stats_new(NULL),
+                                      .seed = 1 };
     for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
         const struct bind_type *type = &mechanisms[i].kind->bind;
         struct kind_config *config = arena_alloc(&arena, type->size);
-        if (!yaml_parse(&docs[i], str_c(mechanisms[i].config), &err) || !bind_document(&b, type, docs[i].root, config, &err))
+        if (!yaml_parse(&docs[i], str_c(mechanisms[i].config), &err) ||
+            !bind_document(&b, type, docs[i].root, config, &err))
             abort();
         configs[i] = config;
     }

@@ -53,7 +53,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (size_t from = 1, to; from + 2 <= size; from = to + 1) {
         for (to = from + 2; to < size && data[to] != 0xfe;)
             to++;
-        struct encoded_chunk c = { .mint = (int64_t)from, .maxt = (int64_t)to, .encoding = data[from] & 7,
+        struct encoded_chunk c = { .mint = (int64_t)from,
+                                   .maxt = (int64_t)to,
+                                   .encoding = data[from] & 7,
                                    .bytes = str_of((const char *)data + from + 1, to - from - 1) };
         if (!raw) {
             for (size_t k = 0; k < AGGREGATES; k++)

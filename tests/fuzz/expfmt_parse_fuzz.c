@@ -41,7 +41,8 @@ static void look(struct expfmt_parser *p, struct arena *a)
 }
 
 /* expected NULL: the first pass, entries are kept. Returns how many there were; *failed: an error ended them. */
-static size_t pass(struct expfmt_parser *p, struct seen *seen, const struct seen *expected, bool *failed)
+static size_t pass(struct expfmt_parser *p, struct seen *seen, const struct seen *expected,
+                   bool *failed)
 {
     struct arena a;
     struct err err = { 0 };
@@ -53,19 +54,22 @@ static size_t pass(struct expfmt_parser *p, struct seen *seen, const struct seen
     while (n < ENTRIES_MAX) {
         bool hit = false;
         enum expfmt_type type = p->type;
-        if (expected && expected[n].entry >= EXPFMT_TYPE && expfmt_skip_known(p, expected[n].mark)) {
+        if (expected && expected[n].entry >= EXPFMT_TYPE &&
+            expfmt_skip_known(p, expected[n].mark)) {
             seen[n] = expected[n];
             p->type = expected[n].type;
             n++;
             continue;
         }
         ASSERT(type == p->type);
-        bool ok = expected ? expfmt_next_known(p, expected[n].mark, &hit, &entry, &err) : expfmt_next(p, &entry, &err);
+        bool ok = expected ? expfmt_next_known(p, expected[n].mark, &hit, &entry, &err)
+                           : expfmt_next(p, &entry, &err);
         *failed = !ok;
         if (!ok || entry == EXPFMT_END)
             break;
         bool series = entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM;
-        seen[n] = (struct seen){ .entry = entry, .t = series && p->has_t ? p->t : 0, .type = p->type };
+        seen[n] =
+            (struct seen){ .entry = entry, .t = series && p->has_t ? p->t : 0, .type = p->type };
         seen[n].mark = expfmt_mark(p, entry);
         if (entry == EXPFMT_SERIES)
             memcpy(&seen[n].value, &p->value, sizeof p->value);
@@ -91,7 +95,8 @@ static void convert(struct expfmt_parser *p)
     int64_t start;
     expfmt_starts_init(&starts);
     expfmt_starts_begin(&starts, p);
-    for (size_t n = 0; n < ENTRIES_MAX && entry != EXPFMT_END && expfmt_next(p, &entry, &err); n++) {
+    for (size_t n = 0; n < ENTRIES_MAX && entry != EXPFMT_END && expfmt_next(p, &entry, &err);
+         n++) {
         if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
             (void)expfmt_start_of(&starts, p, &start);
         ASSERT(entry != EXPFMT_HISTOGRAM || (p->h == NULL) != (p->fh == NULL));
@@ -127,8 +132,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         expfmt_parser_init(&p, syntax, text);
         ASSERT(pass(&p, second, first, &failed_again) == n && failed == failed_again);
         for (size_t i = 0; i < n; i++)
-            ASSERT(first[i].entry == second[i].entry && first[i].value == second[i].value && first[i].t == second[i].t &&
-                    str_eq(first[i].series, second[i].series));
+            ASSERT(first[i].entry == second[i].entry && first[i].value == second[i].value &&
+                   first[i].t == second[i].t && str_eq(first[i].series, second[i].series));
     }
     expfmt_parser_deinit(&p);
     return 0;

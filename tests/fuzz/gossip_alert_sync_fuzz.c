@@ -13,12 +13,14 @@ static void bucket_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKET
     for (unsigned i = 0; i < ALERT_SYNC_BUCKETS; i += 16)
         out[i] = i;
 }
-static void bucket_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void bucket_list(void *arg, wall_ms now, unsigned bucket,
+                        void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
     visit(visit_arg, (struct alert_sync_entry){ (uint64_t)bucket << 56, now + 1000, now });
 }
-static void expiring(void *arg, wall_ms now, wall_ms before, size_t max, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void expiring(void *arg, wall_ms now, wall_ms before, size_t max,
+                     void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
     (void)max;
@@ -41,10 +43,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct alert_sync_stats stats;
     static struct alert_sync_out out;
-    static const char *const keys[] = { ALERT_SYNC_DIGEST, ALERT_SYNC_LIST, ALERT_SYNC_FETCH, "other" };
-    struct alert_sync_config config = {
-        .name = STR("me"), .seed = 1, .store = { NULL, bucket_hashes, bucket_list, expiring, lookup, encode }
-    };
+    static const char *const keys[] = { ALERT_SYNC_DIGEST, ALERT_SYNC_LIST, ALERT_SYNC_FETCH,
+                                        "other" };
+    struct alert_sync_config config = { .name = STR("me"),
+                                        .seed = 1,
+                                        .store = { NULL, bucket_hashes, bucket_list, expiring,
+                                                   lookup, encode } };
     struct alert_sync *s = alert_sync_new(&config, &stats);
     struct alert_sync_event ev = { .kind = ALERT_SYNC_PEER_UP, .name = STR("you") };
     mono_ms now = { 0 };
@@ -56,7 +60,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             n = size - at - 3;
         buf_append(&bytes, "\1\3you\0\0\0\0", 9);
         buf_append(&bytes, data + at + 3, n);
-        ev = (struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE, .key = str_c(keys[data[at] % 4]), .bytes = buf_view(&bytes) };
+        ev = (struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE,
+                                        .key = str_c(keys[data[at] % 4]),
+                                        .bytes = buf_view(&bytes) };
         if (data[at] & 0x80)
             ev.bytes = str_of((const char *)data + at + 3, n);
         alert_sync_out_reset(&out);

@@ -18,7 +18,8 @@ static void visit(void *arg, uint8_t type, struct str body)
         abort();
 }
 
-static void step(struct gossip *g, mono_ms now, const struct gossip_event *ev, struct gossip_out *out)
+static void step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
+                 struct gossip_out *out)
 {
     static const struct seal plain = { .label = { "", 0 } };
     struct str bytes;
@@ -36,12 +37,17 @@ static void step(struct gossip *g, mono_ms now, const struct gossip_event *ev, s
     }
 }
 
-static void know(struct gossip *g, const char *name, unsigned n, struct str meta, struct gossip_out *out)
+static void know(struct gossip *g, const char *name, unsigned n, struct str meta,
+                 struct gossip_out *out)
 {
     struct buf b = { 0 };
     struct gossip_addr a = gossip_addr_v4(0x0a000000u + n, 9094);
-    struct msg_alive m = { .node = str_c(name), .addr = str_of((const char *)a.ip, 4), .port = 9094, .incarnation = 1,
-                           .meta = meta, .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+    struct msg_alive m = { .node = str_c(name),
+                           .addr = str_of((const char *)a.ip, 4),
+                           .port = 9094,
+                           .incarnation = 1,
+                           .meta = meta,
+                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     msg_alive_encode(&b, &m);
     struct gossip_event ev = { .kind = GOSSIP_PACKET, .addr = a, .bytes = buf_view(&b) };
     step(g, (mono_ms){ 10 }, &ev, out);
@@ -63,7 +69,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     step(g, now, &ev, &out);
     know(g, "a", 2, STR_EMPTY, &out);
     know(g, "t", 3, STR(GOSSIP_META), &out);
-    ev = (struct gossip_event){ .kind = GOSSIP_PACKET, .addr = gossip_addr_v4(0x0a000009, 7),
+    ev = (struct gossip_event){ .kind = GOSSIP_PACKET,
+                                .addr = gossip_addr_v4(0x0a000009, 7),
                                 .bytes = str_of((const char *)data, size) };
     step(g, now, &ev, &out);
     ev = (struct gossip_event){ .kind = GOSSIP_TIMER };

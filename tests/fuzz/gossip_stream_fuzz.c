@@ -15,7 +15,9 @@ static void step(struct gossip *g, const struct gossip_event *ev)
     gossip_step(g, (mono_ms){ 100 }, ev, &out);
     for (size_t i = 0; i < out.count; i++)
         if (out.effects[i].kind == GOSSIP_NEED_STATE) {
-            struct gossip_event state = { .kind = GOSSIP_STATE, .tag = out.effects[i].tag, .bytes = STR("\x0a\x05\x0a\x03sil") };
+            struct gossip_event state = { .kind = GOSSIP_STATE,
+                                          .tag = out.effects[i].tag,
+                                          .bytes = STR("\x0a\x05\x0a\x03sil") };
             step(g, &state);
             return;
         }
@@ -47,7 +49,8 @@ static void whole_and_in_pieces(struct str bytes, bool accepted, size_t piece)
         while ((b = stream_read(&pieces, &plain)) == STREAM_BUSY)
             continue;
     }
-    if (a == STREAM_DONE && (b != STREAM_DONE || !str_eq(whole.tail, pieces.tail) || !str_eq(whole.nodes, pieces.nodes)))
+    if (a == STREAM_DONE && (b != STREAM_DONE || !str_eq(whole.tail, pieces.tail) ||
+                             !str_eq(whole.nodes, pieces.nodes)))
         abort();
     if (a != STREAM_DONE && b == STREAM_DONE && bytes.n > 0 && a == STREAM_MORE)
         abort();
@@ -71,11 +74,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gossip_event ev = { .kind = GOSSIP_START };
     step(g, &ev);
     if (accepted) {
-        ev = (struct gossip_event){ .kind = GOSSIP_STREAM_ACCEPTED, .stream = 2, .addr = config.advertise };
+        ev = (struct gossip_event){ .kind = GOSSIP_STREAM_ACCEPTED,
+                                    .stream = 2,
+                                    .addr = config.advertise };
         step(g, &ev);
         feed(g, 2, bytes, piece);
     } else {
-        ev = (struct gossip_event){ .kind = GOSSIP_JOIN, .addr = gossip_addr_v4(0x0a000002, 9094), .tag = 1 };
+        ev = (struct gossip_event){ .kind = GOSSIP_JOIN,
+                                    .addr = gossip_addr_v4(0x0a000002, 9094),
+                                    .tag = 1 };
         step(g, &ev);
         ev = (struct gossip_event){ .kind = GOSSIP_STREAM_OPENED, .stream = 1 };
         step(g, &ev);

@@ -23,8 +23,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             abort();
         if (result == TLS_FRAME_PACKET && f.msg.n > 0) {
             tls_frame_write_packet(&out, f.from, f.msg);
-            if (tls_frame_read(buf_view(&out), &again, &used_again, &why) != TLS_FRAME_PACKET || used_again != out.n ||
-                !str_eq(again.msg, f.msg) || !str_eq(again.from, f.from))
+            if (tls_frame_read(buf_view(&out), &again, &used_again, &why) != TLS_FRAME_PACKET ||
+                used_again != out.n || !str_eq(again.msg, f.msg) || !str_eq(again.from, f.from))
                 abort();
             buf_deinit(&out);
         }

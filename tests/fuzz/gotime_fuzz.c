@@ -8,7 +8,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 1)
         return 0;
     size_t cut = data[0] % size;
-    struct str layout = str_of((const char *)data + 1, cut), text = str_of(layout.p + cut, size - 1 - cut);
+    struct str layout = str_of((const char *)data + 1, cut),
+               text = str_of(layout.p + cut, size - 1 - cut);
     struct go_time t;
     struct err err;
     struct buf b = { .limit_bytes = 1024 * 1024 };

@@ -41,7 +41,9 @@ static void make_wire(bool is_answer, bool is_body, struct str input)
         frame(DATA, 0, input);
         frame(HEADERS, END_HEADERS | END_STREAM, STR("\0\13grpc-status\0010"));
     } else {
-        frame(HEADERS, END_HEADERS, STR("\203\206\204\1\1h\17\20\20application/grpc")); /* POST http://h/, and the content type */
+        frame(
+            HEADERS, END_HEADERS,
+            STR("\203\206\204\1\1h\17\20\20application/grpc")); /* POST http://h/, and the content type */
         frame(DATA, END_STREAM, input);
     }
 }
@@ -84,14 +86,17 @@ static void begin(void)
     struct err err;
     signal(SIGPIPE, SIG_IGN);
     lock_init(&lock);
-    server = grpc_server_start(&(struct grpc_server_options){ .address = STR("127.0.0.1:0"), .handle = echo }, &err);
+    server = grpc_server_start(
+        &(struct grpc_server_options){ .address = STR("127.0.0.1:0"), .handle = echo }, &err);
     ASSERT(server);
     address = *grpc_server_address(server);
     address.port = 0;
     socklen_t size = addr_to_sockaddr(&address, &storage);
     listener = socket(AF_INET, SOCK_STREAM, 0);
-    const bool listens = bind(listener, place, size) == 0 && listen(listener, 16) == 0 && getsockname(listener, place, &size) == 0 &&
-                         addr_from_sockaddr(&address, place) && thread_start(&peer, "peer", answer_all, &listener, &err);
+    const bool listens = bind(listener, place, size) == 0 && listen(listener, 16) == 0 &&
+                         getsockname(listener, place, &size) == 0 &&
+                         addr_from_sockaddr(&address, place) &&
+                         thread_start(&peer, "peer", answer_all, &listener, &err);
     ASSERT(listens);
     addr_write(&peer_address, &address);
 }
@@ -110,7 +115,9 @@ static void try_server(void)
 static void try_client(void)
 {
     struct grpc_client *client = grpc_client_new();
-    struct grpc_ask ask = { .target = buf_view(&peer_address), .method = STR("/m"), .message = STR("q") };
+    struct grpc_ask ask = { .target = buf_view(&peer_address),
+                            .method = STR("/m"),
+                            .message = STR("q") };
     grpc_ask_all(client, &ask, 1, NULL);
     struct str rest = buf_view(&ask.messages), message;
     while (grpc_next(&rest, &message))

@@ -8,7 +8,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const struct ha_tracker_config c = { .update_ms = 1000, .failover_ms = 5000, .clusters_max = 10 };
+    const struct ha_tracker_config c = { .update_ms = 1000,
+                                         .failover_ms = 5000,
+                                         .clusters_max = 10 };
     struct ha_tracker *t = ha_tracker_new(&c);
     struct buf news = { 0 };
     struct err err = { 0 };

@@ -18,10 +18,14 @@ static uint8_t byte(struct str *in)
 
 static struct int_side any_side(struct arena *a, struct str *in, uint64_t *total)
 {
-    static const int32_t offsets[] = { 0, 1, 2, 5, 100, INT32_MAX, -3, INT32_MIN }; /* the last two only begin a side */
+    static const int32_t offsets[] = {
+        0, 1, 2, 5, 100, INT32_MAX, -3, INT32_MIN
+    }; /* the last two only begin a side */
     struct histogram_span *spans = arena_alloc_array(a, SPANS_MAX, sizeof *spans);
     int64_t *deltas = arena_alloc_array(a, SPANS_MAX * LENGTH_MAX, sizeof *deltas), before = 0;
-    struct int_side s = { .spans = spans, .spans_count = byte(in) % (SPANS_MAX + 1), .deltas = deltas };
+    struct int_side s = { .spans = spans,
+                          .spans_count = byte(in) % (SPANS_MAX + 1),
+                          .deltas = deltas };
     for (size_t i = 0; i < s.spans_count; i++) {
         spans[i].offset = offsets[byte(in) % (ARRAY_LEN(offsets) - (i ? 2 : 0))];
         spans[i].length = byte(in) % (LENGTH_MAX + 1);
@@ -38,7 +42,9 @@ static struct int_side any_side(struct arena *a, struct str *in, uint64_t *total
 static struct int_histogram any_histogram(struct arena *a, struct str *in)
 {
     const uint8_t kind = byte(in);
-    struct int_histogram h = { .hint = (enum counter_reset_hint)(kind & 3), .schema = kind >> 2 & 1, .sum = kind >= 240 ? stale_nan() : kind };
+    struct int_histogram h = { .hint = (enum counter_reset_hint)(kind & 3),
+                               .schema = kind >> 2 & 1,
+                               .sum = kind >= 240 ? stale_nan() : kind };
     struct err err = { 0 };
     h.zero_threshold = kind >> 4 == 14 ? 3 : 0;
     h.count = h.zero_count = kind >> 3 & 1;
@@ -69,20 +75,25 @@ static void reads_back(const struct histogram_chunk *c, const struct float_histo
     const struct str bytes = str_of((const char *)c->out.p, histogram_chunk_bytes(c));
     struct columns out = { 0 };
     struct err err = { 0 };
-    ASSERT(chunk_decode(c->is_float ? CHUNK_FLOAT_HISTOGRAM : CHUNK_HISTOGRAM, bytes, INT64_MIN, INT64_MAX, &out, &err) && out.hn == c->n);
+    ASSERT(chunk_decode(c->is_float ? CHUNK_FLOAT_HISTOGRAM : CHUNK_HISTOGRAM, bytes, INT64_MIN,
+                        INT64_MAX, &out, &err) &&
+           out.hn == c->n);
     for (size_t i = 0; i < out.hn; i++) {
         const struct float_histogram *got = out.h[i], *want = &written[out.ht[i]];
         ASSERT(f64_bits(got->sum) == f64_bits(want->sum));
         if (is_stale_nan(want->sum))
             continue;
-        ASSERT(got->schema == want->schema && got->count == want->count && got->zero_count == want->zero_count);
-        ASSERT(digest(&got->positive) == digest(&want->positive) && digest(&got->negative) == digest(&want->negative));
+        ASSERT(got->schema == want->schema && got->count == want->count &&
+               got->zero_count == want->zero_count);
+        ASSERT(digest(&got->positive) == digest(&want->positive) &&
+               digest(&got->negative) == digest(&want->negative));
     }
     columns_deinit(&out);
 }
 
 /* What rate() and sum() do with two of them. */
-static void compute(struct arena *a, const struct float_histogram *before, const struct float_histogram *after)
+static void compute(struct arena *a, const struct float_histogram *before,
+                    const struct float_histogram *after)
 {
     struct float_histogram h, lost;
     struct histogram_notes notes = { 0 };
@@ -106,7 +117,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (int64_t t = 0; in.n && t < SAMPLES_MAX; t++) {
         const struct int_histogram h = any_histogram(&a, &in);
         float_histogram_from_int(&a, &h, &written[t]);
-        const struct histogram_sample s = { .t = t, .h = is_float ? NULL : &h, .fh = is_float ? &written[t] : NULL };
+        const struct histogram_sample s = { .t = t,
+                                            .h = is_float ? NULL : &h,
+                                            .fh = is_float ? &written[t] : NULL };
         enum reset_flag flag = histogram_chunk_first_flag(NULL, &s);
         if (t == 0 || !histogram_chunk_append(&c, &s, &flag))
             histogram_chunk_start(&c, &s, flag);

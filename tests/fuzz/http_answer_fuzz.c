@@ -21,7 +21,8 @@ static void read_all(struct str text, size_t step, struct buf *out)
     }
     if (state == HTTP_ANSWER_MORE)
         buf_printf(out, "|%d", http_answer_end(&a, &err));
-    buf_printf(out, "|%d|%d|%zu|%s", (int)state, a.status, http_answer_header(&a, STR("a")).n, err.text);
+    buf_printf(out, "|%d|%d|%zu|%s", (int)state, a.status, http_answer_header(&a, STR("a")).n,
+               err.text);
     http_answer_deinit(&a);
 }
 

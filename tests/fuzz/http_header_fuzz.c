@@ -12,8 +12,8 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const struct http_route routes[] = {
-    { "GET", "/" },           { "GET", "/a/:x" },       { "POST", "/a/:x/" },
-    { "GET", "/a/b/*rest" },  { "DELETE", "/A/:x/:y" }, { "OPTIONS", "/a/b" },
+    { "GET", "/" },          { "GET", "/a/:x" },       { "POST", "/a/:x/" },
+    { "GET", "/a/b/*rest" }, { "DELETE", "/A/:x/:y" }, { "OPTIONS", "/a/b" },
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -56,7 +56,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     (void)!oauth_parse(&a, 400, STR("text/plain"), text, &token, &err);
     struct http_request req = { .method = STR("GET"), .query = STR("q"), .arena = &a };
     struct http_response res = { 0 };
-    enum http_route_result r = http_route(HTTP_ROUTES(routes), size % 2 ? STR("GET") : STR("POST"), text, &a, &m);
+    enum http_route_result r =
+        http_route(HTTP_ROUTES(routes), size % 2 ? STR("GET") : STR("POST"), text, &a, &m);
     if (r != HTTP_ROUTE_FOUND)
         http_answer_unrouted(&res, &req, r, &m, STR("/x"));
     buf_deinit(&res.body);

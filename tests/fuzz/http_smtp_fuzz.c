@@ -12,7 +12,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0)
         return 0;
     struct smtp_job job = {
-        .host = STR("localhost"), .port = STR("25"), .require_tls = data[0] & 1, .from = STR("a@x"), .to = to, .to_count = 2,
+        .host = STR("localhost"),
+        .port = STR("25"),
+        .require_tls = data[0] & 1,
+        .from = STR("a@x"),
+        .to = to,
+        .to_count = 2,
         .message = STR("a\n.b\r\nc"),
         .auth_username = data[0] & 2 ? STR("u") : STR_EMPTY,
         .auth_password = data[0] & 4 ? STR("p") : STR_EMPTY,

@@ -58,7 +58,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint64_t seen = replay(m, &first);
     if (first.bytes + first.lost_bytes != segment.n)
         abort();
-    if (replay(m, &second) != seen || second.records != first.records || second.lost_bytes > first.lost_bytes)
+    if (replay(m, &second) != seen || second.records != first.records ||
+        second.lost_bytes > first.lost_bytes)
         abort();
     memfs_free(m);
     buf_deinit(&segment);

@@ -77,7 +77,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     json_reader_init(&skipper, text, &arena);
     bool skipped = jr_skip(&skipper) && jr_finish(&skipper, &err);
     if (copy_text(text, &once, &err)) {
-        if (!skipped || !copy_text(buf_view(&once), &twice, &err) || !str_eq(buf_view(&once), buf_view(&twice)))
+        if (!skipped || !copy_text(buf_view(&once), &twice, &err) ||
+            !str_eq(buf_view(&once), buf_view(&twice)))
             abort();
     }
     buf_deinit(&once);

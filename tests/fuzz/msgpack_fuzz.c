@@ -19,11 +19,21 @@ static void walk(struct msgpack_reader r)
     for (; pairs > 0 && msgpack_str(&r, &key); pairs--) {
         struct msgpack_reader copy = r;
         switch (key.n % 5) {
-        case 0: msgpack_u64(&r, UINT32_MAX, &u); break;
-        case 1: msgpack_i64(&r, &i); break;
-        case 2: msgpack_str(&r, &s); break;
-        case 3: msgpack_bool(&r, &b); break;
-        default: msgpack_skip(&r); break;
+        case 0:
+            msgpack_u64(&r, UINT32_MAX, &u);
+            break;
+        case 1:
+            msgpack_i64(&r, &i);
+            break;
+        case 2:
+            msgpack_str(&r, &s);
+            break;
+        case 3:
+            msgpack_bool(&r, &b);
+            break;
+        default:
+            msgpack_skip(&r);
+            break;
         }
         if (!r.failed && (!msgpack_skip(&copy) || copy.rest.n != r.rest.n))
             abort();

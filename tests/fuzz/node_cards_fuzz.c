@@ -14,7 +14,8 @@ static void again(const struct history_event *e, struct arena *a)
     history_write(&written, e);
     history_hear(h, 1000000, buf_view(&written));
     struct history_view *v = history_view(h);
-    if (!history_view_next(v, a, &same) || same.at != e->at || !str_eq(same.text, e->text) || !str_eq(same.node, e->node) ||
+    if (!history_view_next(v, a, &same) || same.at != e->at || !str_eq(same.text, e->text) ||
+        !str_eq(same.node, e->node) ||
         (e->list.n && history_part_of(&same, 0) != history_part_of(e, 0)))
         abort();
     history_view_free(v);

@@ -31,7 +31,8 @@ static void check_quoting(struct str s)
 {
     struct buf quoted = { 0 }, back = { 0 };
     go_quote(&quoted, s);
-    if (!utf8_valid(buf_view(&quoted)) || !go_unquote(&back, buf_view(&quoted), false) || !str_eq(buf_view(&back), s))
+    if (!utf8_valid(buf_view(&quoted)) || !go_unquote(&back, buf_view(&quoted), false) ||
+        !str_eq(buf_view(&back), s))
         abort();
     buf_reset(&back);
     bool quote = go_unquote(&back, s, true);

@@ -17,8 +17,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct write_answer answer;
     if (size == 0)
         return 0;
-    const struct otlp_config c = { .translation = (enum otlp_translation)(data[0] & 3), .promote_all_resource_attributes = data[0] & 4,
-                                   .convert_histograms_to_nhcb = data[0] & 8, .promote_scope_metadata = data[0] & 16,
+    const struct otlp_config c = { .translation = (enum otlp_translation)(data[0] & 3),
+                                   .promote_all_resource_attributes = data[0] & 4,
+                                   .convert_histograms_to_nhcb = data[0] & 8,
+                                   .promote_scope_metadata = data[0] & 16,
                                    .label_name_underscore_sanitization = data[0] & 32 };
     const struct otlp_settings s = { .config = &c, .delta = true };
     struct storage *st = memory_storage_new();

@@ -10,9 +10,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void copy_field(const struct pb_field *f, struct buf *out)
 {
     switch (f->type) {
-    case PB_VARINT: pb_write_u64(out, f->number, f->value); break;
-    case PB_I64: pb_write_fixed64(out, f->number, f->value); break;
-    case PB_I32: pb_write_fixed32(out, f->number, (uint32_t)f->value); break;
+    case PB_VARINT:
+        pb_write_u64(out, f->number, f->value);
+        break;
+    case PB_I64:
+        pb_write_fixed64(out, f->number, f->value);
+        break;
+    case PB_I32:
+        pb_write_fixed32(out, f->number, (uint32_t)f->value);
+        break;
     case PB_LEN: {
         size_t mark = pb_begin(out, f->number);
         buf_str(out, f->bytes);
@@ -20,7 +26,8 @@ static void copy_field(const struct pb_field *f, struct buf *out)
         break;
     }
     case PB_GROUP:
-    case PB_GROUP_END: abort();
+    case PB_GROUP_END:
+        abort();
     }
 }
 
@@ -35,8 +42,8 @@ static void walk(struct str message, int depth)
     pb_reader_init(&again, buf_view(&copy));
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
-        if (!pb_next(&again, &g) || f.number != g.number || f.type != g.type || f.value != g.value ||
-            !str_eq(f.bytes, g.bytes))
+        if (!pb_next(&again, &g) || f.number != g.number || f.type != g.type ||
+            f.value != g.value || !str_eq(f.bytes, g.bytes))
             abort();
         if (f.type == PB_LEN && depth < 4)
             walk(f.bytes, depth + 1);

@@ -4,7 +4,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const unsigned all = PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS;
+    const unsigned all =
+        PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS;
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(str_of((const char *)data, size), all, &err);
     if (!e) {
@@ -21,7 +22,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (again) {
         promql_print(&twice, promql_root(again));
         /* Upstream prints infinity with a sign, which reads as an operator that binds less than ^. */
-        ASSERT(str_eq(buf_view(&once), buf_view(&twice)) || str_contains(buf_view(&once), STR("Inf ^")));
+        ASSERT(str_eq(buf_view(&once), buf_view(&twice)) ||
+               str_contains(buf_view(&once), STR("Inf ^")));
     }
     promql_expr_free(again);
     promql_expr_free(e);

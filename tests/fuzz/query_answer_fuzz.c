@@ -12,7 +12,8 @@ static void read_peers(struct arena *a, struct str text, bool alertmanagers)
     struct ruler_config c = { 0 };
     struct buf out = { 0 };
     struct err err;
-    if ((alertmanagers ? ruler_alertmanagers_read : ruler_queriers_read)(a, &doc, text, &c.alertmanagers, &err))
+    if ((alertmanagers ? ruler_alertmanagers_read : ruler_queriers_read)(a, &doc, text,
+                                                                         &c.alertmanagers, &err))
         ruler_config_write(&c, &out);
     buf_deinit(&out);
     yaml_doc_deinit(&doc);

@@ -17,7 +17,8 @@ static const char *const configs[RECEIVER_KINDS] = {
     [RECEIVER_PAGERDUTY] = "routing_key: k\n",
     [RECEIVER_OPSGENIE] = "api_key: k\nupdate_alerts: true\n",
     [RECEIVER_WECHAT] = "corp_id: c\napi_secret: s\nto_user: u\n",
-    [RECEIVER_SLACK] = "api_url: https://slack.com/api/chat.postMessage\nhttp_config: {authorization: {credentials: t}}\nchannel: c\nupdate_message: true\n",
+    [RECEIVER_SLACK] = "api_url: https://slack.com/api/chat.postMessage\nhttp_config: "
+                       "{authorization: {credentials: t}}\nchannel: c\nupdate_message: true\n",
     [RECEIVER_VICTOROPS] = "api_key: k\nrouting_key: r\n",
     [RECEIVER_PUSHOVER] = "user_key: u\ntoken: t\n",
     [RECEIVER_SNS] = "topic_arn: t\nsigv4: {region: r, role_arn: o}\n",
@@ -26,7 +27,8 @@ static const char *const configs[RECEIVER_KINDS] = {
     [RECEIVER_WEBEX] = "room_id: r\nhttp_config: {authorization: {credentials: c}}\n",
     [RECEIVER_MSTEAMS] = "webhook_url: http://x\n",
     [RECEIVER_MSTEAMSV2] = "webhook_url: http://x\n",
-    [RECEIVER_JIRA] = "api_url: http://x\nproject: P\nissue_type: B\nresolve_transition: D\nreopen_transition: O\n",
+    [RECEIVER_JIRA] = "api_url: http://x\nproject: P\nissue_type: B\nresolve_transition: "
+                      "D\nreopen_transition: O\n",
     [RECEIVER_INCIDENTIO] = "url: http://x\nalert_source_token: t\n",
     [RECEIVER_ROCKETCHAT] = "channel: c\ntoken: t\ntoken_id: i\n",
     [RECEIVER_MATTERMOST] = "webhook_url: http://x\n",
@@ -96,7 +98,9 @@ static struct notification *make_notification(bool resolved)
 {
     static struct label group = { STR_INIT("alertname"), STR_INIT("Down") };
     struct label labels[] = { { STR("alertname"), STR("Down") } };
-    struct alert_spec spec = { .labels = { labels, 1 }, .starts_at = { 1700000000, 0 }, .ends_at = { 1700000500, 0 } };
+    struct alert_spec spec = { .labels = { labels, 1 },
+                               .starts_at = { 1700000000, 0 },
+                               .ends_at = { 1700000500, 0 } };
     struct notification *n = notification_new();
     struct notification_alert *v = ARENA_NEW(&n->arena, struct notification_alert);
     *v = (struct notification_alert){ alert_new(NULL, &spec), spec.ends_at, resolved };
@@ -111,7 +115,8 @@ static struct notification *make_notification(bool resolved)
 /* The next answer out of the input; without any, none has arrived. */
 static void take_answer(struct str *in, struct http_header *type, struct send_response *res)
 {
-    static const char *const types[] = { "application/json", "text/plain; charset=utf-8", "application/json; x", "" };
+    static const char *const types[] = { "application/json", "text/plain; charset=utf-8",
+                                         "application/json; x", "" };
     *res = (struct send_response){ 0 };
     if (in->n < 2) {
         err_set(&res->err, ERR_IO, "refused");
@@ -134,13 +139,20 @@ static void take_answer(struct str *in, struct http_header *type, struct send_re
 
 static void run(enum receiver_kind kind, struct str in, bool resolved)
 {
-    struct receiver_env env = { .templates = set, .hostname = STR("h"), .read_file = read_file,
-                                .environment = environment };
+    struct receiver_env env = {
+        .templates = set, .hostname = STR("h"), .read_file = read_file, .environment = environment
+    };
     struct arena arena;
     struct notification *n = make_notification(resolved);
     arena_init(&arena, 256 << 20);
-    struct send_attempt at = { .env = &env, .row = receiver_rows[kind], .config = parsed[kind], .n = n,
-                               .renderer = renderer, .cache = send_cache_new(), .arena = &arena, .now = { 1700000100, 5 } };
+    struct send_attempt at = { .env = &env,
+                               .row = receiver_rows[kind],
+                               .config = parsed[kind],
+                               .n = n,
+                               .renderer = renderer,
+                               .cache = send_cache_new(),
+                               .arena = &arena,
+                               .now = { 1700000100, 5 } };
     struct send_response res;
     struct http_header type;
     const struct send_response *last = NULL;
@@ -168,6 +180,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0 || size > 1 << 14)
         return 0;
     source = data[0] / RECEIVER_KINDS % 4;
-    run((enum receiver_kind)(data[0] % RECEIVER_KINDS), str_of((const char *)data + 1, size - 1), data[0] & 0x80);
+    run((enum receiver_kind)(data[0] % RECEIVER_KINDS), str_of((const char *)data + 1, size - 1),
+        data[0] & 0x80);
     return 0;
 }

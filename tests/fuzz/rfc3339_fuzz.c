@@ -19,7 +19,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         abort();
     struct buf b = { 0 };
     rfc3339_write_nano(&b, t, offset);
-    if (!rfc3339_parse(buf_view(&b), &back, &back_offset) || wire_time_cmp(t, back) != 0 || offset != back_offset)
+    if (!rfc3339_parse(buf_view(&b), &back, &back_offset) || wire_time_cmp(t, back) != 0 ||
+        offset != back_offset)
         abort();
     buf_deinit(&b);
     return 0;

@@ -17,7 +17,8 @@ static void make_groups(const struct rule_file *f)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const struct rule_file_options options = { .names = size % 2 ? NAMES_LEGACY : NAMES_UTF8, .ignores_unknown = size % 3 == 0 };
+    const struct rule_file_options options = { .names = size % 2 ? NAMES_LEGACY : NAMES_UTF8,
+                                               .ignores_unknown = size % 3 == 0 };
     struct rule_file f;
     if (size > 16384)
         return 0;

@@ -17,7 +17,9 @@ static bool look(void *arg, const struct bucket_object *o, struct err *err)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
-    static const struct s3_config configs[2] = { { .bucket = STR_INIT("b") }, { .bucket = STR_INIT("b"), .list_objects_version = STR_INIT("v1") } };
+    static const struct s3_config configs[2] = { { .bucket = STR_INIT("b") },
+                                                 { .bucket = STR_INIT("b"),
+                                                   .list_objects_version = STR_INIT("v1") } };
     struct str text = str_of((const char *)data, n), after;
     struct arena a;
     struct err err;

@@ -1,7 +1,7 @@
 /* Silences from a peer or a file: what is accepted can be merged, asked, encoded and read again, with the same result. */
+#include "lib/silence_match.h"
 #include "silence/ack.h"
 #include "silence/silence.h"
-#include "lib/silence_match.h"
 
 #include <stdlib.h>
 

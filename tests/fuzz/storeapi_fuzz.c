@@ -21,7 +21,12 @@ static bool look(void *arg, const struct store_series *s, struct err *err)
     while (n < ARRAY_LEN(seen->chunks) && store_chunk_next(&rest, &seen->chunks[n], &failed))
         n++;
     for (int w = WISH_AVERAGE; w <= WISH_COUNTER; w++) {
-        const struct view_series v = { .v = seen->chunks, .n = n, .wish = (enum view_wish)w, .mint = INT64_MIN, .maxt = INT64_MAX, .dedup = true,
+        const struct view_series v = { .v = seen->chunks,
+                                       .n = n,
+                                       .wish = (enum view_wish)w,
+                                       .mint = INT64_MIN,
+                                       .maxt = INT64_MAX,
+                                       .dedup = true,
                                        .is_counter = w == WISH_COUNTER };
         columns_reset(&seen->columns);
         (void)!view_series_read(&v, INT64_MIN, INT64_MAX, &seen->columns, err);

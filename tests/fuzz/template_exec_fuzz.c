@@ -7,7 +7,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const struct label labels[] = { { STR_INIT("a"), STR_INIT("1") }, { STR_INIT("b"), STR_INIT("<x>") } };
+    static const struct label labels[] = { { STR_INIT("a"), STR_INIT("1") },
+                                           { STR_INIT("b"), STR_INIT("<x>") } };
     static struct template_set *set;
     if (!set)
         set = template_set_new(TEMPLATE_ALERTMANAGER);

@@ -42,8 +42,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_reset(&with);
     buf_str(&text, around);
     buf_c(&text, "{{ . }}");
-    bool literal = str_find(around, STR("{{")) == STR_NPOS && (around.n == 0 || around.p[around.n - 1] != '{');
-    if (render(set, buf_view(&text), value, &with) && render(set, buf_view(&text), STR("x"), &without) && literal) {
+    bool literal =
+        str_find(around, STR("{{")) == STR_NPOS && (around.n == 0 || around.p[around.n - 1] != '{');
+    if (render(set, buf_view(&text), value, &with) &&
+        render(set, buf_view(&text), STR("x"), &without) && literal) {
         ASSERT(count(buf_view(&with), '<') == count(buf_view(&without), '<'));
         ASSERT(count(buf_view(&with), '"') == count(buf_view(&without), '"'));
     }

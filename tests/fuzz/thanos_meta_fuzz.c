@@ -18,9 +18,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (thanos_meta_read(&m, &a, &t, &present, &err) && present) {
         thanos_meta_write(&m, &t);
         block_meta_encode(&m, &text);
-        bool ok = block_meta_decode(buf_view(&text), &again, &err) && thanos_meta_read(&again, &a, &back, &present, &err);
+        bool ok = block_meta_decode(buf_view(&text), &again, &err) &&
+                  thanos_meta_read(&again, &a, &back, &present, &err);
         ASSERT(ok && present);
-        ASSERT(back.files_count == t.files_count && back.resolution_ms == t.resolution_ms && labels_eq(back.labels, t.labels));
+        ASSERT(back.files_count == t.files_count && back.resolution_ms == t.resolution_ms &&
+               labels_eq(back.labels, t.labels));
         thanos_group_key(&t, &key);
         thanos_group_key(&back, &key_back);
         ASSERT(str_eq(buf_view(&key), buf_view(&key_back)));

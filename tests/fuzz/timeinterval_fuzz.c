@@ -3,7 +3,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void numbers(bool (*parse)(struct str, struct interval_range *, struct err *), struct str text)
+static void numbers(bool (*parse)(struct str, struct interval_range *, struct err *),
+                    struct str text)
 {
     struct interval_range r, again;
     struct err err;

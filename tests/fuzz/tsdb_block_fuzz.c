@@ -14,9 +14,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-#define SERIES    12
-#define SUMS_MAX  256
-#define BASE      INT64_C(1700006400000)
+#define SERIES   12
+#define SUMS_MAX 256
+#define BASE     INT64_C(1700006400000)
 
 struct sum { /* a checksum at `at` over [from, at) */
     uint32_t from, at;
@@ -37,7 +37,9 @@ static void append_all(struct appender *app)
         series_ref ref = 0;
         snprintf(number, sizeof number, "%d", k);
         snprintf(name, sizeof name, "m%d", k % 3);
-        struct label l[] = { { STR("__name__"), str_c(name) }, { STR("n"), str_c(number) }, { STR("z"), STR("same") } };
+        struct label l[] = { { STR("__name__"), str_c(name) },
+                             { STR("n"), str_c(number) },
+                             { STR("z"), STR("same") } };
         struct labels ls = { l, ARRAY_LEN(l) - (size_t)(k % 2) };
         for (int i = 0; i < 130; i++) {
             int64_t t = BASE + i * 15000 + k, deltas[] = { i, 1, -1 };
@@ -80,7 +82,8 @@ static void find_index_sums(struct file *f)
         add_sum(f, from, from + n);
         at = from + n + 4;
     }
-    for (uint64_t at = get_be64(p + toc + 32); at + 8 <= get_be64(p + toc + 24) || at + 8 <= get_be64(p + toc + 40);) {
+    for (uint64_t at = get_be64(p + toc + 32);
+         at + 8 <= get_be64(p + toc + 24) || at + 8 <= get_be64(p + toc + 40);) {
         at = (at + 3) / 4 * 4;
         if (at == get_be64(p + toc + 24) || at == get_be64(p + toc + 40))
             break;
@@ -132,9 +135,15 @@ static void edit(struct file *f, struct buf *bytes, size_t at, uint8_t what, uin
     uint8_t *p = (uint8_t *)bytes->p;
     at %= bytes->n;
     switch (what % 4) {
-    case 0: p[at] = operand; break;
-    case 1: p[at] = (uint8_t)(p[at] + (int8_t)operand); break;
-    case 2: p[at] ^= (uint8_t)(1u << operand % 8); break;
+    case 0:
+        p[at] = operand;
+        break;
+    case 1:
+        p[at] = (uint8_t)(p[at] + (int8_t)operand);
+        break;
+    case 2:
+        p[at] ^= (uint8_t)(1u << operand % 8);
+        break;
     default: /* another place's bytes */
         for (size_t i = 0; i < (operand & 7u) && at + i < bytes->n; i++)
             p[at + i] = (uint8_t)f->bytes.p[(at + operand + i) % bytes->n];
@@ -178,10 +187,13 @@ static void ask(struct block *b, enum match_op op, struct str name, struct str v
         if (!ok || !s)
             break;
         columns_reset(&c);
-        ok = series_read(s, BASE, BASE + 1200000, &c, &err) && series_chunks(s, BASE + 100000, BASE + 300000, show, &bytes, &err);
+        ok = series_read(s, BASE, BASE + 1200000, &c, &err) &&
+             series_chunks(s, BASE + 100000, BASE + 300000, show, &bytes, &err);
     }
-    if (querier_label_values(q, STR("n"), &ms, 0, &list, &err) && querier_label_names(q, &ms, 3, &list, &err) &&
-        querier_label_values(q, STR("__name__"), NULL, 0, &list, &err) && querier_label_names(q, NULL, 0, &list, &err)) {
+    if (querier_label_values(q, STR("n"), &ms, 0, &list, &err) &&
+        querier_label_names(q, &ms, 3, &list, &err) &&
+        querier_label_values(q, STR("__name__"), NULL, 0, &list, &err) &&
+        querier_label_names(q, NULL, 0, &list, &err)) {
         /* every one of them may fail instead */
     }
     querier_close(q);
@@ -219,8 +231,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_str(&chunks, buf_view(&chunk_file.bytes));
     for (size_t i = 0; i + 4 <= size && i < 64; i += 4) {
         bool first = data[i] & 0x80;
-        edit(first ? &chunk_file : &index_file, first ? &chunks : &index, (size_t)(data[i] & 0x7f) << 8 | data[i + 1],
-             data[i + 2], data[i + 3]);
+        edit(first ? &chunk_file : &index_file, first ? &chunks : &index,
+             (size_t)(data[i] & 0x7f) << 8 | data[i + 1], data[i + 2], data[i + 3]);
     }
     put(m, "d/bad/index", &index_file, &index);
     put(m, "d/bad/chunks/000001", &chunk_file, &chunks);
@@ -228,7 +240,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     memfs_put(m, STR("d/good/index"), buf_view(&index_file.bytes));
     memfs_put(m, STR("d/good/chunks/000001"), buf_view(&chunk_file.bytes));
     memfs_put(m, STR("d/good/meta.json"), buf_view(&meta_json));
-    struct block *bad = block_open(memfs_fs(m), STR("d/bad"), &err), *good = block_open(memfs_fs(m), STR("d/good"), &err);
+    struct block *bad = block_open(memfs_fs(m), STR("d/bad"), &err),
+                 *good = block_open(memfs_fs(m), STR("d/good"), &err);
     ASSERT(good != NULL);
     if (bad) {
         ask(bad, MATCH_RE, STR("__name__"), STR(".+"));

@@ -66,7 +66,8 @@ static void histograms_survive(const struct columns *in)
         ASSERT(chunk_decode(CHUNK_FLOAT_HISTOGRAM, bytes, INT64_MIN, INT64_MAX, &out, &err));
         ASSERT(out.hn == in->hn - first);
         for (size_t i = 0; i < out.hn; i++)
-            ASSERT(out.ht[i] == in->ht[first + i] && bits_of(out.h[i]->sum) == bits_of(in->h[first + i]->sum));
+            ASSERT(out.ht[i] == in->ht[first + i] &&
+                   bits_of(out.h[i]->sum) == bits_of(in->h[first + i]->sum));
     }
     histogram_chunk_deinit(&c);
     columns_deinit(&out);

@@ -32,7 +32,8 @@ static void put_records(struct memfs *m, struct str dir, struct str in, uint8_t 
         if (to % DESTINATIONS != dest || bytes.n == 0)
             continue;
         if (!open) {
-            ASSERT(fs_mkdir_all(memfs_fs(m), dir, &err) && wal_open(&w, memfs_fs(m), dir, &o, &err));
+            ASSERT(fs_mkdir_all(memfs_fs(m), dir, &err) &&
+                   wal_open(&w, memfs_fs(m), dir, &o, &err));
             open = true;
         }
         struct wal_item item = wal_pack(bytes, to & 0x80 ? WAL_SNAPPY : WAL_PLAIN, &packed);
@@ -110,7 +111,8 @@ static uint64_t count(struct tsdb *db)
             ASSERT(c.t[i - 1] < c.t[i]);
         total += c.n + c.hn;
     }
-    ASSERT(querier_exemplars(q, &ms, 1, &e, &n, &err) && querier_label_names(q, &none, 0, &names, &err));
+    ASSERT(querier_exemplars(q, &ms, 1, &e, &n, &err) &&
+           querier_label_names(q, &none, 0, &names, &err));
     querier_close(q);
     columns_deinit(&c);
     arena_deinit(&a);
@@ -127,8 +129,8 @@ static void write_some(struct tsdb *db)
     ASSERT(storage_appender(tsdb_storage(db), NULL, &app, &err));
     for (int i = 0; i < 3; i++) {
         enum append_status st = append_sample(app, &ref, &ls, NOW + i, i);
-        ASSERT(st == APPEND_OK || st == APPEND_OUT_OF_BOUNDS || st == APPEND_OUT_OF_ORDER || st == APPEND_TOO_OLD ||
-                st == APPEND_DUPLICATE);
+        ASSERT(st == APPEND_OK || st == APPEND_OUT_OF_BOUNDS || st == APPEND_OUT_OF_ORDER ||
+               st == APPEND_TOO_OLD || st == APPEND_DUPLICATE);
     }
     ASSERT(append_commit(app, &err));
 }
@@ -140,7 +142,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str in = str_of((const char *)data, size);
     struct tsdb *db;
     struct err err = { 0 };
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .exemplars_max = 10, .snapshot_on_shutdown = size % 3 == 0,
+    struct tsdb_options o = { .fs = memfs_fs(m),
+                              .dir = STR("d"),
+                              .exemplars_max = 10,
+                              .snapshot_on_shutdown = size % 3 == 0,
                               .out_of_order_ms = size % 2 ? 3600000 : 0 };
     if (!quiet)
         log_set_fd(open("/dev/null", O_WRONLY | O_CLOEXEC));

@@ -58,10 +58,10 @@ static bool cannot_come_back(struct str s)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf first = { 0 }, second = { 0 }, third = { 0 };
-    bool taken = size <= 4096 && write_again(str_of((const char *)data, size), &first) && first.n < 65536 &&
-                 !cannot_come_back(buf_view(&first));
-    if (taken &&
-        (!write_again(buf_view(&first), &second) || !write_again(buf_view(&second), &third) || second.n != third.n))
+    bool taken = size <= 4096 && write_again(str_of((const char *)data, size), &first) &&
+                 first.n < 65536 && !cannot_come_back(buf_view(&first));
+    if (taken && (!write_again(buf_view(&first), &second) ||
+                  !write_again(buf_view(&second), &third) || second.n != third.n))
         abort();
     buf_deinit(&first);
     buf_deinit(&second);

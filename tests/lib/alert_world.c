@@ -89,14 +89,18 @@ static struct notify_receiver make_receiver(struct arena *a, const struct config
     n = 0;
     for (size_t k = 0; k < RECEIVER_KINDS; k++)
         for (size_t i = 0; i < r->kinds[k].n; i++) {
-            const struct receiver_common *c = config_receiver_integration(r, (enum receiver_kind)k, i);
-            v[n++] = (struct notify_integration){ .config = c, .name = receiver_rows[k]->name,
-                                                  .idx = u32_from_size(i), .send_resolved = c->send_resolved };
+            const struct receiver_common *c =
+                config_receiver_integration(r, (enum receiver_kind)k, i);
+            v[n++] = (struct notify_integration){ .config = c,
+                                                  .name = receiver_rows[k]->name,
+                                                  .idx = u32_from_size(i),
+                                                  .send_resolved = c->send_resolved };
         }
     return (struct notify_receiver){ r->name, v, n };
 }
 
-static size_t add_windows(struct notify_window *v, const struct named_interval_config *named, size_t n)
+static size_t add_windows(struct notify_window *v, const struct named_interval_config *named,
+                          size_t n)
 {
     for (size_t i = 0; i < n; i++)
         v[i] = (struct notify_window){ named[i].name, named[i].compiled, named[i].intervals_count };
@@ -112,14 +116,17 @@ struct dispatch_config alert_world_read(const char *yaml)
     if (!config_load(str_c(yaml), &options, &m->config, NULL, &err))
         die("configuration", &err);
     const struct config *c = m->config;
-    struct notify_receiver *receivers = arena_alloc_array(&m->arena, c->receivers_count, sizeof *receivers);
+    struct notify_receiver *receivers =
+        arena_alloc_array(&m->arena, c->receivers_count, sizeof *receivers);
     for (size_t i = 0; i < c->receivers_count; i++)
         receivers[i] = make_receiver(&m->arena, &c->receivers[i]);
     struct notify_window *windows = arena_alloc_array(
         &m->arena, c->time_intervals_count + c->mute_time_intervals_count, sizeof *windows);
     size_t windows_count = add_windows(windows, c->time_intervals, c->time_intervals_count);
-    windows_count += add_windows(windows + windows_count, c->mute_time_intervals, c->mute_time_intervals_count);
-    struct inhibit_rule *rules = arena_alloc_array(&m->arena, c->inhibit_rules_count, sizeof *rules);
+    windows_count +=
+        add_windows(windows + windows_count, c->mute_time_intervals, c->mute_time_intervals_count);
+    struct inhibit_rule *rules =
+        arena_alloc_array(&m->arena, c->inhibit_rules_count, sizeof *rules);
     for (size_t i = 0; i < c->inhibit_rules_count; i++)
         rules[i] = inhibit_rule_of(&c->inhibit_rules[i]);
     atomic_init(&m->receivers.refs, 1);
@@ -132,7 +139,9 @@ struct dispatch_config alert_world_read(const char *yaml)
     struct route_tree *tree = route_tree_new(c->route, &env, &err);
     if (!tree)
         die("routes", &err);
-    return (struct dispatch_config){ tree, &m->receivers, rules, c->inhibit_rules_count, 5 * 60 * 1000, 0 };
+    return (struct dispatch_config){ tree,          &m->receivers,
+                                     rules,         c->inhibit_rules_count,
+                                     5 * 60 * 1000, 0 };
 }
 
 void alert_world_configure(struct alert_world *w, const char *yaml)
@@ -148,7 +157,8 @@ void alert_world_configure(struct alert_world *w, const char *yaml)
 void alert_world_peers(struct alert_world *w, const struct claim_members *members, bool settled)
 {
     struct claim_members alone = { 0 };
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = members ? members : &alone,
+    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS,
+                                                  .members = members ? members : &alone,
                                                   .settled = settled });
 }
 
@@ -156,7 +166,8 @@ void alert_world_peers(struct alert_world *w, const struct claim_members *member
 
 struct wire_time alert_world_at(const struct alert_world *w, int64_t ms)
 {
-    return wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 }, w->now.ms - ALERT_WORLD_START + ms);
+    return wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
+                            w->now.ms - ALERT_WORLD_START + ms);
 }
 
 struct wire_time alert_world_wall(const struct alert_world *w)
@@ -177,7 +188,8 @@ struct labels alert_world_labels(struct alert_world *w, const char *text)
     return labels_copy(&w->arena, labels_normalize(v, n));
 }
 
-enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms, int64_t ends_ms)
+enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms,
+                                      int64_t ends_ms)
 {
     struct alert_spec spec = {
         .labels = alert_world_labels(w, labels),
@@ -187,7 +199,8 @@ enum alert_change alert_world_post_at(struct alert_world *w, const char *labels,
         .updated_at = alert_world_wall(w),
     };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_world_step(
+        w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
     return a.change;
 }
 
@@ -201,16 +214,21 @@ struct alert_slot *alert_world_slot(struct alert_world *w, const char *labels)
     return alert_store_get(w->alerts, labels_fingerprint(alert_world_labels(w, labels)));
 }
 
-struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms, int64_t ends_ms)
+struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms,
+                               int64_t ends_ms)
 {
     struct labels ls = alert_world_labels(w, matchers);
     struct matcher v[32] = { 0 };
     for (size_t i = 0; i < ls.n; i++)
         v[i] = (struct matcher){ .op = MATCH_EQ, .name = ls.v[i].name, .value = ls.v[i].value };
     struct matchers set = { v, ls.n };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &set, .sets_count = 1,
-                                 .starts_at = alert_world_at(w, starts_ms), .ends_at = alert_world_at(w, ends_ms),
-                                 .created_by = STR("me"), .comment = STR("c") };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = alert_world_at(w, starts_ms),
+                                 .ends_at = alert_world_at(w, ends_ms),
+                                 .created_by = STR("me"),
+                                 .comment = STR("c") };
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
@@ -247,7 +265,8 @@ static int compare_u64(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-static const uint64_t *hashes(struct arena *a, const struct notification *n, bool resolved, size_t *count)
+static const uint64_t *hashes(struct arena *a, const struct notification *n, bool resolved,
+                              size_t *count)
 {
     uint64_t *v = arena_alloc_array(a, n->alerts_count, sizeof *v);
     *count = 0;
@@ -279,7 +298,8 @@ static void perform_attempt(struct alert_world *w, const struct notify_attempt *
         .at_ms = w->now.ms - ALERT_WORLD_START,
         .id = at->id,
         .receiver = arena_str(&w->arena, at->receiver->name),
-        .integration = arena_printf(&w->arena, "%s[%u]", at->integration->name, (unsigned)at->integration->idx),
+        .integration = arena_printf(&w->arena, "%s[%u]", at->integration->name,
+                                    (unsigned)at->integration->idx),
         .group_key = arena_str(&w->arena, at->n->group_key),
         .reason = at->n->reason,
         .alerts_count = at->n->alerts_count,
@@ -388,7 +408,8 @@ static void answer(struct alert_world *w, size_t sent)
         .attempt = s->id,
         .verdict = s->verdict,
         .reason = s->cancelled ? SEND_REASON_DEADLINE : SEND_REASON_SERVER,
-        .error = s->cancelled ? STR("context deadline exceeded") : STR("unexpected status code 500"),
+        .error =
+            s->cancelled ? STR("context deadline exceeded") : STR("unexpected status code 500"),
         .data = s->data,
         .data_count = s->data_count,
         .seconds = (double)(w->now.ms - ALERT_WORLD_START - s->at_ms) / 1000,

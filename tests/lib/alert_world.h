@@ -25,8 +25,9 @@ struct alert_world_sent {
     uint64_t id;
     struct str receiver, integration, group_key;
     enum notify_reason reason;
-    bool firing;           /* any alert in it fires */
-    struct str alerts;     /* "A B(resolved)": values of the label `n`, or of alertname, sorted as sent */
+    bool firing; /* any alert in it fires */
+    struct str
+        alerts; /* "A B(resolved)": values of the label `n`, or of alertname, sorted as sent */
     size_t alerts_count;
     const uint64_t *firing_hashes, *resolved_hashes; /* of the log: sorted ascending */
     size_t firing_count, resolved_count;
@@ -37,7 +38,8 @@ struct alert_world_sent {
     bool answered, cancelled;
 };
 /* The answer to an attempt: verdict, and after how long. May look at and change `s`. */
-typedef enum send_verdict alert_world_answer(void *arg, struct alert_world_sent *s, int64_t *delay_ms);
+typedef enum send_verdict alert_world_answer(void *arg, struct alert_world_sent *s,
+                                             int64_t *delay_ms);
 
 struct alert_world_pending {
     mono_ms at;
@@ -63,9 +65,10 @@ struct alert_world {
     struct alert_world_pending *pending;
     size_t pending_count, pending_capacity;
     size_t records, claims, notices[NOTIFY_NOTICE_ALERT_REFUSED + 1];
-    struct buf record_bytes;  /* of all NOTIFY_RECORD effects */
-    struct buf last_error;    /* of the last NOTIFY_NOTICE_FLUSH_FAILED */
-    void (*on_claim)(void *arg, struct str to, struct str bytes); /* to: one member, or empty: all */
+    struct buf record_bytes; /* of all NOTIFY_RECORD effects */
+    struct buf last_error;   /* of the last NOTIFY_NOTICE_FLUSH_FAILED */
+    void (*on_claim)(void *arg, struct str to,
+                     struct str bytes); /* to: one member, or empty: all */
     void (*on_record)(void *arg, struct str bytes);
     void (*on_hear)(void *arg, uint64_t id); /* NULL: there is nothing to hear, at once */
     void *peer_arg;
@@ -92,15 +95,18 @@ struct wire_time alert_world_wall(const struct alert_world *w);
 struct wire_time alert_world_at(const struct alert_world *w, int64_t ms_from_now);
 /* An alert from a sender. `labels` is "a=b,c=d". ends_ms from now; starts now. */
 enum alert_change alert_world_post(struct alert_world *w, const char *labels, int64_t ends_ms);
-enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms, int64_t ends_ms);
+enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms,
+                                      int64_t ends_ms);
 /* "a=b,c=d" as a label set in the world's arena. */
 struct labels alert_world_labels(struct alert_world *w, const char *text);
 struct alert_slot *alert_world_slot(struct alert_world *w, const char *labels);
 /* A silence over exact matchers; id in the world's arena. */
-struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms, int64_t ends_ms);
+struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms,
+                               int64_t ends_ms);
 
 void alert_world_step(struct alert_world *w, const struct dispatch_event *ev);
-void alert_world_run(struct alert_world *w, int64_t ms); /* advances the clock, performing everything on the way */
+void alert_world_run(struct alert_world *w,
+                     int64_t ms); /* advances the clock, performing everything on the way */
 size_t alert_world_sent_to(const struct alert_world *w, const char *receiver);
 
 #endif

@@ -6,9 +6,12 @@
 #include "block/block.h"
 #include "block/rechunk.h"
 
-static bool write_series(struct block_writer *w, const struct given_block *g, size_t series, double *value, struct err *err)
+static bool write_series(struct block_writer *w, const struct given_block *g, size_t series,
+                         double *value, struct err *err)
 {
-    const uint32_t after = (uint32_t)g->series, names[] = { after, after + 1, after + 2, (uint32_t)series }; /* __name__ m, n <series> */
+    const uint32_t after = (uint32_t)g->series,
+                   names[] = { after, after + 1, after + 2,
+                               (uint32_t)series }; /* __name__ m, n <series> */
     struct raw_samples samples = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -38,9 +41,13 @@ static struct str *symbols_of(struct arena *a, size_t series)
     return v;
 }
 
-bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u, const struct given_block *g, struct err *err)
+bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u, const struct given_block *g,
+                struct err *err)
 {
-    const struct thanos_meta t = { .labels = g->labels, .source = STR("sidecar"), .rewrites = STR_EMPTY, .extensions = STR_EMPTY };
+    const struct thanos_meta t = { .labels = g->labels,
+                                   .source = STR("sidecar"),
+                                   .rewrites = STR_EMPTY,
+                                   .extensions = STR_EMPTY };
     struct block_meta m = { .ulid = *u, .mint = g->mint, .maxt = g->maxt, .level = 1 };
     struct block_writer w;
     struct buf dir = { 0 };
@@ -49,12 +56,14 @@ bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u, const str
     bool written;
     arena_init(&a, ARENA_NO_LIMIT);
     block_meta_add_source(&m, u);
-    bool ok = fs_mkdir_all(fs, STR("given"), err) &&
-              block_writer_open(&w, fs, STR("given"), u, symbols_of(&a, g->series), g->series + 3, err);
+    bool ok =
+        fs_mkdir_all(fs, STR("given"), err) &&
+        block_writer_open(&w, fs, STR("given"), u, symbols_of(&a, g->series), g->series + 3, err);
     for (size_t i = 0; ok && i < g->series; i++)
         ok = write_series(&w, g, i, &value, err);
     buf_printf(&dir, "given/%s", u->text);
-    ok = ok && block_writer_finish(&w, &m, &written, err) && bucket_block_upload(b, fs, buf_view(&dir), &t, false, g->maxt, err) &&
+    ok = ok && block_writer_finish(&w, &m, &written, err) &&
+         bucket_block_upload(b, fs, buf_view(&dir), &t, false, g->maxt, err) &&
          fs_remove_tree(fs, STR("given"), err);
     buf_deinit(&dir);
     arena_deinit(&a);

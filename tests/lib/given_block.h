@@ -11,9 +11,10 @@ struct given_block {
     int64_t mint, maxt;   /* [mint, maxt) */
     int64_t offset_ms, step_ms;
     size_t series;
-    double value;         /* of the first sample; each next one, series after series, is 1 more */
+    double value; /* of the first sample; each next one, series after series, is 1 more */
 };
 /* Uploaded as a sidecar would at maxt. What is written on the way, in the folder "given", is removed. */
-MUST_CHECK bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u, const struct given_block *g, struct err *err);
+MUST_CHECK bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u,
+                           const struct given_block *g, struct err *err);
 
 #endif

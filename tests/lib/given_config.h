@@ -8,7 +8,8 @@
 /* Takes the place of *c, which may be NULL; the caller releases it. */
 static inline void given_config(const struct config **c)
 {
-    const struct config_options options = { .path = STR("tocsin.yml"), .start_zeros = scenario_has("start-zeros") };
+    const struct config_options options = { .path = STR("tocsin.yml"),
+                                            .start_zeros = scenario_has("start-zeros") };
     struct config *loaded;
     struct err err = { 0 };
     if (!config_load(scenario_more(), &options, &loaded, NULL, &err))

@@ -8,13 +8,15 @@ struct rule_list *given_rules(void)
 {
     struct rule_file f;
     struct err err = { 0 };
-    if (!rule_file_parse(&f, scenario_more(), &(struct rule_file_options){ .names = NAMES_UTF8, .of_ruler = true }))
+    if (!rule_file_parse(&f, scenario_more(),
+                         &(struct rule_file_options){ .names = NAMES_UTF8, .of_ruler = true }))
         fail_msg("%.*s", STR_ARG(f.errors[0]));
     struct rule_list *l = mem_alloc(sizeof *l + f.groups_count * sizeof(struct rule_group *));
     atomic_init(&l->refs, 1);
     for (; l->n < f.groups_count; l->n++) {
-        struct rule_group_spec spec = rule_file_spec(
-            &f, l->n, scenario_has("file") ? scenario_option("file") : STR("f.yml"), 60000, scenario_arena());
+        struct rule_group_spec spec =
+            rule_file_spec(&f, l->n, scenario_has("file") ? scenario_option("file") : STR("f.yml"),
+                           60000, scenario_arena());
         spec.restores = scenario_has("restores");
         l->v[l->n] = rule_group_new(&spec, &err);
         assert_non_null(l->v[l->n]);
@@ -27,5 +29,6 @@ void given_rules_evaluate(const struct rule_list *l, const struct rule_world *w,
 {
     for (size_t i = 0; i < l->n; i++)
         rule_group_evaluate(l->v[i], w,
-                            &(struct rule_turn){ .at = at_ms * RULE_NS_PER_MS, .now = (at_ms + 7) * RULE_NS_PER_MS });
+                            &(struct rule_turn){ .at = at_ms * RULE_NS_PER_MS,
+                                                 .now = (at_ms + 7) * RULE_NS_PER_MS });
 }

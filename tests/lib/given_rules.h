@@ -4,8 +4,8 @@
 
 #include "rules/manager.h"
 
-struct rule_list *
-given_rules(void); /* in the order of the file, each every minute unless it says; the caller releases them */
+struct rule_list *given_rules(
+    void); /* in the order of the file, each every minute unless it says; the caller releases them */
 /* For that instant, and 7 ms behind it by the clock. */
 void given_rules_evaluate(const struct rule_list *l, const struct rule_world *w, int64_t at_ms);
 

@@ -50,7 +50,7 @@ struct fs_file {
 };
 
 struct memfs {
-    struct fs fs; /* first, so that a struct fs * is a struct memfs * */
+    struct fs fs;     /* first, so that a struct fs * is a struct memfs * */
     struct lock lock; /* everything below */
     struct names now, durable;
     struct name_change *changes;
@@ -387,7 +387,8 @@ static bool usable(const struct memfs *m, const struct fs_file *f, struct err *e
 
 /* struct fs */
 
-static bool open_node(struct memfs *m, struct str path, unsigned flags, struct node **out, struct err *err)
+static bool open_node(struct memfs *m, struct str path, unsigned flags, struct node **out,
+                      struct err *err)
 {
     struct node *n = names_get(&m->now, path);
     if (path.n == 0 || (n && n->is_dir))
@@ -411,7 +412,8 @@ static bool open_node(struct memfs *m, struct str path, unsigned flags, struct n
     return true;
 }
 
-static bool fs_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool fs_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                    struct err *err)
 {
     struct memfs *m = self(fs);
     struct buf clean = { 0 };
@@ -439,7 +441,8 @@ static void fs_close(struct fs *fs, struct fs_file *f)
     mem_free(f);
 }
 
-static bool fs_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool fs_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
+                    struct err *err)
 {
     struct memfs *m = self(fs);
     lock_take(&m->lock);
@@ -461,7 +464,8 @@ static size_t allowed(struct memfs *m, uint64_t end, uint64_t size, size_t n, in
     uint64_t number = m->writes - m->writes_base;
     uint64_t fail_count = faults->fail_writes ? faults->fail_writes : 1;
     *errnum = 0;
-    if (faults->fail_write_at && number >= faults->fail_write_at && number - faults->fail_write_at < fail_count) {
+    if (faults->fail_write_at && number >= faults->fail_write_at &&
+        number - faults->fail_write_at < fail_count) {
         *errnum = EIO;
         return faults->fail_write_keep < n ? faults->fail_write_keep : n;
     }
@@ -475,7 +479,8 @@ static size_t allowed(struct memfs *m, uint64_t end, uint64_t size, size_t n, in
     return missing < n ? n - (size_t)missing : 0;
 }
 
-static bool fs_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static bool fs_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                     struct err *err)
 {
     struct memfs *m = self(fs);
     lock_take(&m->lock);
@@ -582,7 +587,8 @@ static bool fs_stat(struct fs *fs, struct str path, struct fs_stat *st, struct e
 
 /* Moves a name and, for a folder, every name below it. */
 static bool with_two_paths(struct fs *fs, struct str from, struct str to,
-                           bool (*act)(struct memfs *m, struct str from, struct str to, struct err *err),
+                           bool (*act)(struct memfs *m, struct str from, struct str to,
+                                       struct err *err),
                            struct err *err)
 {
     struct memfs *m = self(fs);
@@ -618,7 +624,8 @@ static bool rename_locked(struct memfs *m, struct str from, struct str to, struc
     if (str_starts(to, from) && to.n > from.n && to.p[from.n] == '/')
         return err_errno(err, EINVAL, "rename %.*s %.*s", STR_ARG(from), STR_ARG(to));
     if (target && target->is_dir && (!n->is_dir || has_children(m, to)))
-        return err_errno(err, n->is_dir ? ENOTEMPTY : EEXIST, "rename %.*s %.*s", STR_ARG(from), STR_ARG(to));
+        return err_errno(err, n->is_dir ? ENOTEMPTY : EEXIST, "rename %.*s %.*s", STR_ARG(from),
+                         STR_ARG(to));
     if (str_eq(from, to))
         return true;
     if (n->is_dir) {
@@ -640,7 +647,8 @@ static bool link_locked(struct memfs *m, struct str from, struct str to, struct 
 {
     struct node *n = names_get(&m->now, from);
     if (!n || n->is_dir || !is_dir(m, parent_of(to)))
-        return err_errno(err, n && n->is_dir ? EPERM : ENOENT, "link %.*s %.*s", STR_ARG(from), STR_ARG(to));
+        return err_errno(err, n && n->is_dir ? EPERM : ENOENT, "link %.*s %.*s", STR_ARG(from),
+                         STR_ARG(to));
     if (names_get(&m->now, to))
         return err_errno(err, EEXIST, "link %.*s %.*s", STR_ARG(from), STR_ARG(to));
     change_name(m, to, n);
@@ -653,7 +661,8 @@ static bool fs_link(struct fs *fs, struct str from, struct str to, struct err *e
 }
 
 static bool with_path(struct fs *fs, struct str path, bool changes,
-                      bool (*act)(struct memfs *m, struct str path, struct err *err), struct err *err)
+                      bool (*act)(struct memfs *m, struct str path, struct err *err),
+                      struct err *err)
 {
     struct memfs *m = self(fs);
     struct buf clean = { 0 };
@@ -866,7 +875,10 @@ void memfs_crash(struct memfs *m, struct rng *rng)
     m->now = (struct names){ 0 };
     for (size_t i = 0; i < m->durable.count; i++) {
         struct str path = buf_view(&m->durable.list[i].path);
-        if (!is_dir(m, parent_of(path))) /* a folder comes before what is in it; what was in a lost one is lost */
+        if (!is_dir(
+                m,
+                parent_of(
+                    path))) /* a folder comes before what is in it; what was in a lost one is lost */
             continue;
         node_crash(m->durable.list[i].node, rng);
         names_set(&m->now, path, m->durable.list[i].node);

@@ -20,11 +20,11 @@
 
 struct memfs;
 
-struct memfs_faults {       /* 0 switches each off; counts start when the faults are set */
-    uint64_t fail_write_at; /* the n-th write fails ... */
-    size_t fail_write_keep; /* ... after this many of its bytes */
-    uint64_t fail_writes;   /* and so do the following, this many in all; 0 counts as 1 */
-    uint64_t fail_sync_at;  /* the n-th sync of a file */
+struct memfs_faults {        /* 0 switches each off; counts start when the faults are set */
+    uint64_t fail_write_at;  /* the n-th write fails ... */
+    size_t fail_write_keep;  /* ... after this many of its bytes */
+    uint64_t fail_writes;    /* and so do the following, this many in all; 0 counts as 1 */
+    uint64_t fail_sync_at;   /* the n-th sync of a file */
     uint64_t capacity_bytes; /* of all files together: past it a write is cut and gives ENOSPC */
     uint64_t stop_after_ops; /* after this many changing operations all fail; UINT64_MAX: at once */
 };
@@ -34,10 +34,10 @@ void memfs_free(struct memfs *m); /* every handle has been closed */
 struct fs *memfs_fs(struct memfs *m);
 
 void memfs_set_faults(struct memfs *m, const struct memfs_faults *faults); /* NULL: none */
-uint64_t memfs_ops(struct memfs *m);    /* changing operations so far */
+uint64_t memfs_ops(struct memfs *m); /* changing operations so far */
 uint64_t memfs_writes(struct memfs *m);
-uint64_t memfs_syncs(struct memfs *m);  /* of files */
-uint64_t memfs_bytes(struct memfs *m);  /* in all files */
+uint64_t memfs_syncs(struct memfs *m); /* of files */
+uint64_t memfs_bytes(struct memfs *m); /* in all files */
 
 /* Called before each sync of a file, on its thread: what others do while the disk takes its time. NULL: nothing. */
 void memfs_on_sync(struct memfs *m, void (*wait)(void *arg), void *arg);
@@ -50,6 +50,7 @@ void memfs_write_back(struct memfs *m);
 
 /* Files as a test sees them, without faults or counting; what memfs_put writes is durable, folders are made. */
 void memfs_put(struct memfs *m, struct str path, struct str bytes);
-bool memfs_get(struct memfs *m, struct str path, struct buf *out); /* false if there is no such file */
+bool memfs_get(struct memfs *m, struct str path,
+               struct buf *out); /* false if there is no such file */
 
 #endif

@@ -14,7 +14,19 @@
 
 #include <stdio.h>
 
-enum event_kind { EV_WAKE, EV_PACKET, EV_DIALLED, EV_OPENED, EV_BYTES, EV_EOF, EV_CLOSED, EV_REFUSED, EV_RESOLVED, EV_CRASH, EV_RESUME };
+enum event_kind {
+    EV_WAKE,
+    EV_PACKET,
+    EV_DIALLED,
+    EV_OPENED,
+    EV_BYTES,
+    EV_EOF,
+    EV_CLOSED,
+    EV_REFUSED,
+    EV_RESOLVED,
+    EV_CRASH,
+    EV_RESUME
+};
 
 struct event {
     struct timer_entry entry;
@@ -28,7 +40,7 @@ struct event {
     char bytes[];
 };
 
-struct link { /* one stream between two nodes */
+struct link {    /* one stream between two nodes */
     size_t a, b; /* who dialled, who accepted */
     uint64_t id_a, id_b;
     int64_t busy_until[2]; /* keeps the order: toward b, toward a */
@@ -56,7 +68,7 @@ struct world {
     int64_t now;
     struct timer_heap events;
     struct vnode *nodes;
-    uint8_t *cuts; /* nodes x nodes */
+    uint8_t *cuts;      /* nodes x nodes */
     struct map64 links; /* (node << 40 | stream id) -> link */
     struct link **all_links;
     size_t links_count, links_capacity;
@@ -145,7 +157,8 @@ static bool chance(struct world *w, unsigned permille)
 static int64_t delay(struct world *w)
 {
     int64_t range = w->config.delay_max_ms - w->config.delay_min_ms;
-    return w->config.delay_min_ms + (range > 0 ? (int64_t)rng_below(&w->rng, (uint64_t)range + 1) : 0);
+    return w->config.delay_min_ms +
+           (range > 0 ? (int64_t)rng_below(&w->rng, (uint64_t)range + 1) : 0);
 }
 
 static struct event *event_new(struct world *w, enum event_kind kind, size_t node, struct str bytes)
@@ -183,7 +196,8 @@ static void link_forget(struct world *w, size_t node, uint64_t id)
 }
 
 /* The other end, and its id; false if that end is not there (yet, or any more). */
-static bool link_peer(const struct link *l, size_t node, uint64_t id, size_t *other, uint64_t *other_id)
+static bool link_peer(const struct link *l, size_t node, uint64_t id, size_t *other,
+                      uint64_t *other_id)
 {
     bool from_a = node == l->a && id == l->id_a;
     *other = from_a ? l->b : l->a;
@@ -191,7 +205,8 @@ static bool link_peer(const struct link *l, size_t node, uint64_t id, size_t *ot
     return *other_id != 0;
 }
 
-static void link_send(struct world *w, struct link *l, size_t node, uint64_t id, enum event_kind kind, struct str bytes)
+static void link_send(struct world *w, struct link *l, size_t node, uint64_t id,
+                      enum event_kind kind, struct str bytes)
 {
     size_t other;
     uint64_t other_id;
@@ -283,9 +298,15 @@ static void need_state(struct world *w, size_t i, uint64_t tag, bool own)
     buf_deinit(&state);
 }
 
-static void tell_peer(struct world *w, size_t i, enum peer_event_kind kind, const struct gossip_effect *e)
+static void tell_peer(struct world *w, size_t i, enum peer_event_kind kind,
+                      const struct gossip_effect *e)
 {
-    struct peer_event ev = { .kind = kind, .name = e->name, .addr = e->addr, .tag = e->tag, .ok = e->ok, .dead = e->dead,
+    struct peer_event ev = { .kind = kind,
+                             .name = e->name,
+                             .addr = e->addr,
+                             .tag = e->tag,
+                             .ok = e->ok,
+                             .dead = e->dead,
                              .bytes = e->bytes };
     if (w->nodes[i].peer)
         peer_do(w, i, &ev);
@@ -323,9 +344,11 @@ static void perform(struct world *w, size_t i, const struct gossip_effect *e)
     case GOSSIP_MEMBER_JOINED:
     case GOSSIP_MEMBER_LEFT:
     case GOSSIP_MEMBER_UPDATED:
-        tell_peer(w, i, e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
-                        : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
-                                                        : PEER_MEMBER_UPDATED, e);
+        tell_peer(w, i,
+                  e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
+                  : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
+                                                  : PEER_MEMBER_UPDATED,
+                  e);
         if (app->member)
             app->member(app->arg, w, i, e);
         break;
@@ -494,7 +517,7 @@ static void peer_begin(struct world *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     struct err err;
-    char (*texts)[32] = mem_alloc_array(w->config.nodes, sizeof *texts);
+    char(*texts)[32] = mem_alloc_array(w->config.nodes, sizeof *texts);
     struct str *peers = mem_alloc_array(w->config.nodes, sizeof *peers);
     for (size_t k = 0; k < w->config.nodes; k++) {
         snprintf(texts[k], sizeof texts[k], "%zu:9094", k);
@@ -505,7 +528,8 @@ static void peer_begin(struct world *w, size_t i)
     config.advertise = addr_of(i);
     config.peers = peers;
     config.peers_count = w->config.nodes;
-    config.linger_ms = w->config.peer_timeout_ms ? peer_linger_ms(w->config.peer_timeout_ms, 1000) : 0;
+    config.linger_ms =
+        w->config.peer_timeout_ms ? peer_linger_ms(w->config.peer_timeout_ms, 1000) : 0;
     n->peer = peer_new(&config, &n->peer_stats, &err);
     ASSERT(n->peer != NULL);
     mem_free(peers);
@@ -635,7 +659,9 @@ static void dialled(struct world *w, struct event *e)
     l->id_b = n->next_accept;
     n->next_accept += 2;
     map64_put(&w->links, link_key(e->node, l->id_b), l);
-    struct gossip_event ev = { .kind = GOSSIP_STREAM_ACCEPTED, .stream = l->id_b, .addr = addr_of(e->from) };
+    struct gossip_event ev = { .kind = GOSSIP_STREAM_ACCEPTED,
+                               .stream = l->id_b,
+                               .addr = addr_of(e->from) };
     link_send(w, l, e->node, l->id_b, EV_OPENED, STR_EMPTY);
     step(w, e->node, &ev);
 }
@@ -646,7 +672,9 @@ static void resolved(struct world *w, struct event *e)
     for (size_t i = 0; i < e->bytes_n; i++)
         index = index * 10 + (uint64_t)(e->bytes[i] - '0');
     struct gossip_addr a = addr_of(index);
-    struct peer_event ev = { .kind = PEER_RESOLVED, .tag = e->tag, .ok = true, .addrs = &a, .addrs_count = 1 };
+    struct peer_event ev = {
+        .kind = PEER_RESOLVED, .tag = e->tag, .ok = true, .addrs = &a, .addrs_count = 1
+    };
     peer_do(w, e->node, &ev);
     wake_soon(w, e->node);
 }
@@ -670,13 +698,13 @@ static void wake(struct world *w, size_t i)
 static void happen(struct world *w, struct event *e)
 {
     static const enum gossip_event_kind stream_events[] = {
-        [EV_OPENED] = GOSSIP_STREAM_OPENED,
-        [EV_BYTES] = GOSSIP_STREAM_BYTES,
-        [EV_EOF] = GOSSIP_STREAM_EOF,
-        [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
+        [EV_OPENED] = GOSSIP_STREAM_OPENED,   [EV_BYTES] = GOSSIP_STREAM_BYTES,
+        [EV_EOF] = GOSSIP_STREAM_EOF,         [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
         [EV_REFUSED] = GOSSIP_STREAM_REFUSED,
     };
-    struct gossip_event ev = { .addr = e->addr, .stream = e->stream, .bytes = str_of(e->bytes, e->bytes_n) };
+    struct gossip_event ev = { .addr = e->addr,
+                               .stream = e->stream,
+                               .bytes = str_of(e->bytes, e->bytes_n) };
     switch (e->kind) {
     case EV_WAKE:
         wake(w, e->node);
@@ -740,7 +768,8 @@ int64_t world_next(const struct world *w)
     return timer_next(&w->events).ms;
 }
 
-bool world_run_until(struct world *w, int64_t ms, int64_t step_ms, bool (*done)(void *arg, struct world *w), void *arg)
+bool world_run_until(struct world *w, int64_t ms, int64_t step_ms,
+                     bool (*done)(void *arg, struct world *w), void *arg)
 {
     for (int64_t passed = 0; passed < ms; passed += step_ms) {
         if (done(arg, w))
@@ -764,7 +793,9 @@ void world_broadcast(struct world *w, size_t i, struct str key, struct str bytes
 
 void world_relay(struct world *w, size_t i, struct str key, struct str bytes)
 {
-    struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .relay = true, .key = key, .bytes = bytes };
+    struct gossip_event ev = {
+        .kind = GOSSIP_BROADCAST, .relay = true, .key = key, .bytes = bytes
+    };
     command(w, i, &ev);
 }
 
@@ -797,7 +828,8 @@ bool world_converged(struct world *w)
             if (m.state == GOSSIP_DEAD || m.state == GOSSIP_GONE)
                 continue;
             size_t who = node_at(w, m.addr);
-            if (m.state != GOSSIP_ALIVE || who == SIZE_MAX || !w->nodes[who].up || !str_eq(m.name, world_name(w, who)))
+            if (m.state != GOSSIP_ALIVE || who == SIZE_MAX || !w->nodes[who].up ||
+                !str_eq(m.name, world_name(w, who)))
                 return false;
         }
     }
@@ -894,7 +926,8 @@ static void frame(struct buf *out, struct str body)
     pb_end(out, mark);
 }
 
-static void sets_deliver(void *arg, struct world *w, size_t node, struct str key, struct str bytes, bool full)
+static void sets_deliver(void *arg, struct world *w, size_t node, struct str key, struct str bytes,
+                         bool full)
 {
     struct world_sets *s = arg;
     struct str rest = bytes, body;
@@ -934,10 +967,13 @@ static void sets_crashed(void *arg, struct world *w, size_t node)
 
 struct world_app world_sets_app(struct world_sets *s)
 {
-    return (struct world_app){ .arg = s, .deliver = sets_deliver, .state = sets_state, .crashed = sets_crashed };
+    return (struct world_app){
+        .arg = s, .deliver = sets_deliver, .state = sets_state, .crashed = sets_crashed
+    };
 }
 
-void world_sets_add(struct world *w, struct world_sets *s, size_t i, struct str key, struct str record)
+void world_sets_add(struct world *w, struct world_sets *s, size_t i, struct str key,
+                    struct str record)
 {
     struct record *r;
     struct buf framed = { 0 };

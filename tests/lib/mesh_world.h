@@ -29,12 +29,14 @@ struct world;
 struct world_app {
     void *arg;
     /* Bytes under a key arrived. Answer with world_relay() for what was news. */
-    void (*deliver)(void *arg, struct world *w, size_t node, struct str key, struct str bytes, bool full);
+    void (*deliver)(void *arg, struct world *w, size_t node, struct str key, struct str bytes,
+                    bool full);
     /* Append a FullState. */
     void (*state)(void *arg, struct world *w, size_t node, bool own, struct buf *out);
-    void (*member)(void *arg, struct world *w, size_t node, const struct gossip_effect *e); /* may be NULL */
-    void (*crashed)(void *arg, struct world *w, size_t node);                               /* may be NULL */
-    void (*compared)(void *arg, struct world *w, size_t node, uint64_t tag);                /* may be NULL */
+    void (*member)(void *arg, struct world *w, size_t node,
+                   const struct gossip_effect *e);                           /* may be NULL */
+    void (*crashed)(void *arg, struct world *w, size_t node);                /* may be NULL */
+    void (*compared)(void *arg, struct world *w, size_t node, uint64_t tag); /* may be NULL */
 };
 
 struct world_config {
@@ -42,11 +44,12 @@ struct world_config {
     size_t nodes;
     unsigned loss_permille, duplicate_permille;
     int64_t delay_min_ms, delay_max_ms; /* one way; a range reorders */
-    size_t upstream, upstream_from;     /* so many nodes from this one on have an empty Meta, as Alertmanager has */
+    size_t upstream,
+        upstream_from; /* so many nodes from this one on have an empty Meta, as Alertmanager has */
     int64_t probe_interval_ms, pushpull_interval_ms; /* 0: the defaults */
-    bool peers;                         /* run the peer layer: joins, reconnects, refreshes */
-    int64_t peer_timeout_ms;            /* how long one that fell silent keeps its turn */
-    bool skew;                          /* clocks differ and drift by up to 1 % */
+    bool peers;              /* run the peer layer: joins, reconnects, refreshes */
+    int64_t peer_timeout_ms; /* how long one that fell silent keeps its turn */
+    bool skew;               /* clocks differ and drift by up to 1 % */
     bool encrypted;
     struct world_app app;
 };
@@ -61,18 +64,20 @@ bool world_is_upstream(const struct world *w, size_t i);
 
 /* Starts or restarts node i. generation 0: same name as ever; else a new name at the same address. */
 void world_start(struct world *w, size_t i, unsigned generation);
-void world_crash(struct world *w, size_t i);  /* as kill -9; open streams break */
-void world_leave(struct world *w, size_t i);  /* says good-bye, then crashes */
-void world_pause(struct world *w, size_t i, int64_t ms); /* as SIGSTOP: hears nothing, then everything */
+void world_crash(struct world *w, size_t i); /* as kill -9; open streams break */
+void world_leave(struct world *w, size_t i); /* says good-bye, then crashes */
+void world_pause(struct world *w, size_t i,
+                 int64_t ms); /* as SIGSTOP: hears nothing, then everything */
 bool world_is_up(const struct world *w, size_t i);
 /* Packets and streams from a to b are lost from now on, or not. */
 void world_cut(struct world *w, size_t a, size_t b, bool cut);
-void world_heal(struct world *w);             /* no cuts, no loss, no duplicates, no pauses */
+void world_heal(struct world *w); /* no cuts, no loss, no duplicates, no pauses */
 
 void world_run(struct world *w, int64_t ms);
 int64_t world_next(const struct world *w); /* when something happens next; INT64_MAX: never */
 /* Runs until done() says so, at most ms; false if it did not. Asked every step_ms. */
-bool world_run_until(struct world *w, int64_t ms, int64_t step_ms, bool (*done)(void *arg, struct world *w), void *arg);
+bool world_run_until(struct world *w, int64_t ms, int64_t step_ms,
+                     bool (*done)(void *arg, struct world *w), void *arg);
 
 void world_broadcast(struct world *w, size_t i, struct str key, struct str bytes);
 void world_relay(struct world *w, size_t i, struct str key, struct str bytes);
@@ -100,7 +105,8 @@ struct world_sets *world_sets_new(size_t nodes);
 void world_sets_free(struct world_sets *s);
 struct world_app world_sets_app(struct world_sets *s);
 /* Adds a record (without its length before it) at node i and broadcasts it under `key`. */
-void world_sets_add(struct world *w, struct world_sets *s, size_t i, struct str key, struct str record);
+void world_sets_add(struct world *w, struct world_sets *s, size_t i, struct str key,
+                    struct str record);
 bool world_sets_has(const struct world_sets *s, size_t i, struct str key, struct str record);
 size_t world_sets_count(const struct world_sets *s, size_t i);
 /* All nodes that are up hold the same records. */

@@ -15,7 +15,8 @@ struct metric_seen {
 static inline void metric_seen_visit(void *arg, const struct metric_sample *s)
 {
     struct metric_seen *m = arg;
-    if (strcmp(s->desc->name, m->name) != 0 || (m->label && !str_eq(s->label_values[0], str_c(m->label))))
+    if (strcmp(s->desc->name, m->name) != 0 ||
+        (m->label && !str_eq(s->label_values[0], str_c(m->label))))
         return;
     m->value = s->value;
     for (size_t i = 0; s->histogram && i <= s->histogram->bounds_count; i++)

@@ -3,7 +3,8 @@
 
 static bool is_inline(struct str tag)
 {
-    static const struct str names[] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("i"), STR_INIT("span"), STR_INIT("strong") };
+    static const struct str names[] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("i"),
+                                        STR_INIT("span"), STR_INIT("strong") };
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (str_eq(tag, names[i]))
             return true;
@@ -54,8 +55,8 @@ void page_told(struct str html, struct buf *out)
         if (!is_inline(name))
             add_text(&seen, 0, STR(" "));
     }
-    buf_printf(out, "%.*s\n%.*s\n%.*s\n", STR_ARG(str_trim(buf_view(&title))), STR_ARG(str_trim(buf_view(&seen))),
-               STR_ARG(buf_view(&links)));
+    buf_printf(out, "%.*s\n%.*s\n%.*s\n", STR_ARG(str_trim(buf_view(&title))),
+               STR_ARG(str_trim(buf_view(&seen))), STR_ARG(buf_view(&links)));
     buf_deinit(&title);
     buf_deinit(&seen);
     buf_deinit(&links);

@@ -35,8 +35,8 @@ static void make_histogram(struct raw_sample *s, char kind, double n, struct str
     *h = (struct int_histogram){ .hint = str_contains(settings, STR("gauge"))   ? RESET_GAUGE
                                          : str_contains(settings, STR("reset")) ? RESET_YES
                                                                                 : RESET_UNKNOWN,
-                                 .schema =
-                                     bounds[1] > 0 ? HISTOGRAM_SCHEMA_CUSTOM : (int32_t)setting(settings, "schema=", 0),
+                                 .schema = bounds[1] > 0 ? HISTOGRAM_SCHEMA_CUSTOM
+                                                         : (int32_t)setting(settings, "schema=", 0),
                                  .zero_threshold = setting(settings, "zero=", 0),
                                  .count = 2 * (uint64_t)deltas[0],
                                  .sum = n,
@@ -53,7 +53,8 @@ static void push_word(struct raw_samples *out, struct str word)
     struct str times = cut(&word, "="), values = cut(&word, ":");
     const char kind = values.p[0] == 'h' || values.p[0] == 'i' ? values.p[0] : 0;
     values = str_from(values, kind != 0);
-    const double from = number(cut(&times, ".."), 0), to = number(cut(&times, "/"), from), step = number(times, 1);
+    const double from = number(cut(&times, ".."), 0), to = number(cut(&times, "/"), from),
+                 step = number(times, 1);
     const double first = number(cut(&values, "+"), 0), more = number(values, 0);
     for (int i = 0; from + i * step <= to; i++) {
         const double v = more != 0 ? first + i * more : first;
@@ -79,8 +80,9 @@ struct encoded_chunk chunk_of_text(struct str text)
     struct raw_samples s = { 0 };
     struct err err;
     if (str_starts(text, STR("damaged")))
-        return (struct encoded_chunk){ .encoding =
-                                           str_ends(text, STR("histograms")) ? CHUNK_FLOAT_HISTOGRAM : CHUNK_XOR,
+        return (struct encoded_chunk){ .encoding = str_ends(text, STR("histograms"))
+                                                       ? CHUNK_FLOAT_HISTOGRAM
+                                                       : CHUNK_XOR,
                                        .bytes = STR("\0\x09") };
     while (text.n)
         push_word(&s, cut(&text, " "));
@@ -95,11 +97,12 @@ const char *columns_as_text(const struct columns *c)
     static const char *const hints[] = { ":unknown", ":reset", "", ":gauge" };
     struct buf b = { 0 };
     for (size_t i = 0; i < c->n; i++)
-        buf_printf(&b, is_stale_nan(c->v[i]) ? " %.15g=stale" : " %.15g=%.15g", (double)c->t[i] / 1000, c->v[i]);
+        buf_printf(&b, is_stale_nan(c->v[i]) ? " %.15g=stale" : " %.15g=%.15g",
+                   (double)c->t[i] / 1000, c->v[i]);
     for (size_t i = 0; i < c->hn; i++) {
         const struct float_histogram *h = c->h[i];
-        buf_printf(&b, " %.15g=h%g%s", (double)c->ht[i] / 1000, float_histogram_is_stale(h) ? h->sum : h->count / 2,
-                   hints[h->hint]);
+        buf_printf(&b, " %.15g=h%g%s", (double)c->ht[i] / 1000,
+                   float_histogram_is_stale(h) ? h->sum : h->count / 2, hints[h->hint]);
         if (h->schema)
             buf_printf(&b, ":schema=%d", h->schema);
         if (h->zero_threshold != 0)

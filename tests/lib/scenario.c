@@ -171,7 +171,8 @@ static void say_metric(void *arg, const struct metric_sample *m)
         return;
     for (size_t i = 0; i < m->labels_count; i++)
         v[i] = (struct label){ m->label_names[i], m->label_values[i] };
-    const char *labels = m->labels_count ? scenario_show((struct labels){ v, m->labels_count }) : "";
+    const char *labels =
+        m->labels_count ? scenario_show((struct labels){ v, m->labels_count }) : "";
     for (size_t i = 0; m->histogram && i < ARRAY_LEN(m->histogram->buckets); i++)
         count += m->histogram->buckets[i];
     if (count && measured)
@@ -232,7 +233,8 @@ static void say_log(void)
     rewind(s.log);
     while (fgets(line, sizeof line, s.log))
         if (strstr(line, " source=") && strstr(line, " msg="))
-            buf_printf(&s.said, "%.*s%s", (int)(strstr(line, " source=") - line), line, strstr(line, " msg="));
+            buf_printf(&s.said, "%.*s%s", (int)(strstr(line, " source=") - line), line,
+                       strstr(line, " msg="));
     assert_int_equal(ftruncate(fileno(s.log), 0), 0);
     rewind(s.log);
 }
@@ -241,10 +243,13 @@ static void write_folded(struct buf *out, struct str line)
 {
     for (const char *begin = line.n ? "  > " : "  >";; begin = "  >     ") {
         size_t room = COLUMNS - strlen(begin), comma = str_rfind_byte(str_sub(line, 0, room), ',');
-        struct str piece = line.n <= room || comma == STR_NPOS || comma < room / 2 ? line : str_sub(line, 0, comma + 1);
+        struct str piece = line.n <= room || comma == STR_NPOS || comma < room / 2
+                               ? line
+                               : str_sub(line, 0, comma + 1);
         buf_c(out, begin);
         for (size_t i = 0; i < piece.n; i++)
-            buf_printf(out, piece.p[i] >= ' ' && piece.p[i] <= '~' ? "%c" : "\\x%02x", (unsigned char)piece.p[i]);
+            buf_printf(out, piece.p[i] >= ' ' && piece.p[i] <= '~' ? "%c" : "\\x%02x",
+                       (unsigned char)piece.p[i]);
         buf_c(out, str_ends(piece, STR(" ")) ? "$\n" : "\n");
         line = str_from(line, piece.n);
         if (line.n == 0)
@@ -368,7 +373,9 @@ static int run_file(struct arena *a, const char *path)
         struct str line = next_line(&rest);
         if (str_starts(line, STR("== "))) {
             ARENA_RESERVE(a, claims, capacity, n + 1);
-            claims[n] = (struct claim){ .path = path, .prelude = prelude, .text = { line.p, 0 }, .line = number };
+            claims[n] = (struct claim){
+                .path = path, .prelude = prelude, .text = { line.p, 0 }, .line = number
+            };
             growing = &claims[n++].text;
         }
         growing->n += line.n + 1;

@@ -47,10 +47,10 @@ int64_t scenario_number(const char *option, int64_t fallback);
 int64_t scenario_span(const char *option, int64_t fallback_ms);
 struct arena *scenario_arena(void);
 
-int64_t scenario_ms(struct str text); /* "-1m30s" */
-double scenario_f64(struct str text); /* also "stale" */
+int64_t scenario_ms(struct str text);           /* "-1m30s" */
+double scenario_f64(struct str text);           /* also "stale" */
 struct labels scenario_labels(struct str text); /* "up,job=a": a name alone is the metric's */
-enum err_code scenario_code(struct str text); /* "limit" */
+enum err_code scenario_code(struct str text);   /* "limit" */
 const char *scenario_code_text(enum err_code code);
 
 /* ---- what it says ---- */

@@ -14,7 +14,8 @@ static inline struct str scenario_bytes(size_t i)
         s = str_sub(scenario_more(), 0, scenario_more().n - 1);
     else if (s.n == 0)
         return (struct str){ 0 };
-    for (size_t at; (at = str_find(s, STR("«"))) != STR_NPOS; s = str_from(s, str_find(s, STR("»")) + strlen("»"))) {
+    for (size_t at; (at = str_find(s, STR("«"))) != STR_NPOS;
+         s = str_from(s, str_find(s, STR("»")) + strlen("»"))) {
         buf_str(&b, str_sub(s, 0, at));
         for (const char *p = s.p + at + strlen("«"); ascii_is_xdigit(*p); p += 2)
             buf_byte(&b, (char)(ascii_xdigit_value(p[0]) * 16 + ascii_xdigit_value(p[1])));

@@ -58,7 +58,8 @@ static struct counts run_jobs(const struct work *w, uint64_t jobs)
     return all;
 }
 
-int seeds_main(int argc, char **argv, const char *program, uint64_t seeds, bool (*simulate)(uint64_t seed, bool verbose))
+int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
+               bool (*simulate)(uint64_t seed, bool verbose))
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     struct work w = { program, simulate, 1, seeds };
@@ -66,7 +67,7 @@ int seeds_main(int argc, char **argv, const char *program, uint64_t seeds, bool 
     bool one = false;
     for (int i = 1; i < argc; i += 2) {
         struct str flag = str_c(argv[i]);
-        uint64_t *value = str_eq(flag, STR("--seeds")) ? &w.seeds
+        uint64_t *value = str_eq(flag, STR("--seeds"))  ? &w.seeds
                           : str_eq(flag, STR("--seed")) ? &w.first
                           : str_eq(flag, STR("--jobs")) ? &jobs
                                                         : NULL;
@@ -80,6 +81,7 @@ int seeds_main(int argc, char **argv, const char *program, uint64_t seeds, bool 
         w.seeds = 1;
     printf("seed=0x%llx\n", (unsigned long long)w.first);
     struct counts c = run_jobs(&w, w.seeds == 1 ? 1 : jobs);
-    printf("%llu passed, %llu failed\n", (unsigned long long)c.passed, (unsigned long long)c.failed);
+    printf("%llu passed, %llu failed\n", (unsigned long long)c.passed,
+           (unsigned long long)c.failed);
     return c.failed || c.passed == 0 ? 1 : 0;
 }

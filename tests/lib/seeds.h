@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 /* simulate(): true if all held; it has said otherwise what did not. Returns the exit code. */
-int seeds_main(int argc, char **argv, const char *program, uint64_t seeds, bool (*simulate)(uint64_t seed, bool verbose));
+int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
+               bool (*simulate)(uint64_t seed, bool verbose));
 
 #endif

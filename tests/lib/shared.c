@@ -133,10 +133,12 @@ void shared_jsonl(const char *relative, shared_case *each, void *arg)
 
 static int is_name(const struct dirent *entry)
 {
-    return entry->d_name[0] != '.' || (entry->d_name[1] && !(entry->d_name[1] == '.' && !entry->d_name[2]));
+    return entry->d_name[0] != '.' ||
+           (entry->d_name[1] && !(entry->d_name[1] == '.' && !entry->d_name[2]));
 }
 
-void shared_list(const char *relative, void (*visit)(const char *relative_path, void *arg), void *arg)
+void shared_list(const char *relative, void (*visit)(const char *relative_path, void *arg),
+                 void *arg)
 {
     struct dirent **entries;
     int count = scandir(shared_path(relative), &entries, is_name, alphasort);

@@ -44,7 +44,8 @@ json_t *shared_json(const char *relative);
 typedef void shared_case(const json_t *value, size_t line, void *arg);
 void shared_jsonl(const char *relative, shared_case *run, void *arg);
 /* Calls `visit` for the names in a folder, sorted, without . and .. */
-void shared_list(const char *relative, void (*visit)(const char *relative_path, void *arg), void *arg);
+void shared_list(const char *relative, void (*visit)(const char *relative_path, void *arg),
+                 void *arg);
 
 void shared_pass(void);
 /* Prints `FAIL <what>: ...` and counts. */
@@ -53,7 +54,8 @@ void shared_fail(const char *what, const char *fmt, ...) PRINTF_LIKE(2, 3);
 bool shared_check_str(const char *what, struct str got, struct str want);
 
 /* Members of a case. Absent or of another type: the fallback. */
-struct str shared_get_str(const json_t *object, const char *key); /* may hold NUL; p == NULL if absent */
+struct str shared_get_str(const json_t *object,
+                          const char *key); /* may hold NUL; p == NULL if absent */
 int64_t shared_get_int(const json_t *object, const char *key, int64_t fallback);
 bool shared_get_bool(const json_t *object, const char *key, bool fallback);
 /* Text of hex digits as bytes, appended. False if it is none. */

@@ -5,6 +5,7 @@
 #include "silence/silence.h"
 
 /* How many active silences match; ids_max of their ids, in order, borrowed until the next change. */
-size_t silence_store_match(const struct silence_store *st, struct wire_time now, struct labels ls, struct str *ids, size_t ids_max);
+size_t silence_store_match(const struct silence_store *st, struct wire_time now, struct labels ls,
+                           struct str *ids, size_t ids_max);
 
 #endif

@@ -5,10 +5,10 @@
 
 #include <stdio.h>
 
-#define SKIP_BECAUSE(reason)                \
-    do {                                    \
-        printf("SKIP: %s\n", reason);       \
-        skip();                             \
+#define SKIP_BECAUSE(reason)                                                                       \
+    do {                                                                                           \
+        printf("SKIP: %s\n", reason);                                                              \
+        skip();                                                                                    \
     } while (0)
 
 #endif

@@ -72,7 +72,8 @@ void spy_blocks_name(void)
 
 static void put_local(struct block_meta *m, const struct thanos_meta *t)
 {
-    const struct str dir = arena_printf(scenario_arena(), "%.*s/%s", STR_ARG(scenario_option("in")), m->ulid.text);
+    const struct str dir =
+        arena_printf(scenario_arena(), "%.*s/%s", STR_ARG(scenario_option("in")), m->ulid.text);
     struct err err;
     memfs_put(site.disk, arena_printf(scenario_arena(), "%s/index", dir.p), STR("index"));
     memfs_put(site.disk, arena_printf(scenario_arena(), "%s/chunks/000001", dir.p), STR("chunks"));
@@ -89,7 +90,8 @@ static void fill_block(const struct given_block *g, struct block_meta *m, struct
     bool present;
     block_meta_deinit(m);
     assert_true(give_block(site.bucket, site.fs, &u, g, &err));
-    assert_true(memfs_get(site.disk, arena_printf(scenario_arena(), "bucket/%s/meta.json", u.text), &json));
+    assert_true(
+        memfs_get(site.disk, arena_printf(scenario_arena(), "bucket/%s/meta.json", u.text), &json));
     assert_true(block_meta_decode(buf_view(&json), m, &err) &&
                 thanos_meta_read(m, scenario_arena(), t, &present, &err));
     buf_deinit(&json);
@@ -97,14 +99,17 @@ static void fill_block(const struct given_block *g, struct block_meta *m, struct
 
 void spy_blocks_block(void)
 {
-    const struct given_block g = { .labels = scenario_labels(scenario_word(4).n ? scenario_word(4) : STR("server=x")),
-                                   .mint = scenario_ms(scenario_word(2)),
-                                   .maxt = scenario_ms(scenario_word(3)),
-                                   .offset_ms = scenario_span("offset", 0),
-                                   .step_ms = scenario_span("step", 3600000),
-                                   .series = (size_t)scenario_number("series", 1),
-                                   .value = scenario_has("value") ? scenario_f64(scenario_option("value")) : 0 };
-    struct block_meta m = block_meta_first(ulid_at(scenario_word(1), scenario_span("made", g.maxt)), g.mint, g.maxt);
+    const struct given_block g = {
+        .labels = scenario_labels(scenario_word(4).n ? scenario_word(4) : STR("server=x")),
+        .mint = scenario_ms(scenario_word(2)),
+        .maxt = scenario_ms(scenario_word(3)),
+        .offset_ms = scenario_span("offset", 0),
+        .step_ms = scenario_span("step", 3600000),
+        .series = (size_t)scenario_number("series", 1),
+        .value = scenario_has("value") ? scenario_f64(scenario_option("value")) : 0
+    };
+    struct block_meta m =
+        block_meta_first(ulid_at(scenario_word(1), scenario_span("made", g.maxt)), g.mint, g.maxt);
     struct thanos_meta t = { .labels = g.labels };
     struct err err;
     site.own++;
@@ -119,11 +124,13 @@ void spy_blocks_block(void)
     for (struct str rest = scenario_option("sources"), one; rest.n && str_split(&rest, ',', &one);)
         block_meta_add_source(&m, (struct ulid[]){ spy_ulid(one) });
     if (scenario_has("parent"))
-        block_meta_add_parent(&m, &(struct block_meta){ .ulid = spy_ulid(scenario_option("parent")) });
+        block_meta_add_parent(&m,
+                              &(struct block_meta){ .ulid = spy_ulid(scenario_option("parent")) });
     t.resolution_ms = scenario_span("resolution", 0);
     t.source = scenario_has("source") ? scenario_option("source") : STR("sidecar");
     t.rewrites = scenario_option("rewrites");
-    t.uploaded = scenario_has("uploaded") ? wire_time_from_ms(scenario_span("uploaded", 0)) : WIRE_TIME_ZERO;
+    t.uploaded =
+        scenario_has("uploaded") ? wire_time_from_ms(scenario_span("uploaded", 0)) : WIRE_TIME_ZERO;
     if (scenario_has("in"))
         put_local(&m, &t);
     else
@@ -144,8 +151,9 @@ void spy_blocks_mark(void)
     const struct ulid u = spy_ulid(scenario_word(1));
     struct err err;
     bool added = false;
-    if (!bucket_block_mark(site.bucket, &u, spy_mark_kind(scenario_word(2)), scenario_option("reason"),
-                           scenario_word(4), scenario_ms(scenario_word(3)), &added, &err))
+    if (!bucket_block_mark(site.bucket, &u, spy_mark_kind(scenario_word(2)),
+                           scenario_option("reason"), scenario_word(4),
+                           scenario_ms(scenario_word(3)), &added, &err))
         scenario_say_err(&err);
     else if (!added)
         scenario_say("it had one");

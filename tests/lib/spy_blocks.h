@@ -22,9 +22,12 @@ void spy_blocks_block(void);
 void spy_blocks_name(void);
 void spy_blocks_mark(void);
 void spy_blocks_list(void);
-#define SPY_BLOCKS_VERBS                                                                                               \
-    SPY_BUCKET_VERBS, { "block", spy_blocks_block }, { "name", spy_blocks_name }, { "mark", spy_blocks_mark },         \
-        { "blocks", spy_blocks_list }
+#define SPY_BLOCKS_VERBS                                                                           \
+    SPY_BUCKET_VERBS, { "block", spy_blocks_block }, { "name", spy_blocks_name },                  \
+        { "mark", spy_blocks_mark },                                                               \
+    {                                                                                              \
+        "blocks", spy_blocks_list                                                                  \
+    }
 
 struct ulid spy_ulid(struct str name);
 enum block_mark spy_mark_kind(struct str word);

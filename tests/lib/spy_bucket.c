@@ -48,7 +48,8 @@ static bool works(const char *call, struct str name, struct err *err)
     if (is_among(spy.told, call))
         scenario_say("%s%s%.*s", call, blank, STR_ARG(name));
     for (struct fault *f = spy.faults; f < spy.faults + spy.faults_count; f++) {
-        if (!is_among(f->calls, call) || !str_contains(name, f->part) || f->after-- > 0 || f->times-- <= 0)
+        if (!is_among(f->calls, call) || !str_contains(name, f->part) || f->after-- > 0 ||
+            f->times-- <= 0)
             continue;
         spy.empty = f->empty;
         if (f->stops)
@@ -63,17 +64,21 @@ static bool works(const char *call, struct str name, struct err *err)
 
 /* ---- the disk ---- */
 
-static bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                      struct err *err)
 {
     return works("open", path, err) && spy.plain.open(fs, path, flags, f, err);
 }
 
-static bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
+                      struct err *err)
 {
-    return works("read", STR_EMPTY, err) && spy.plain.read(fs, f, at, p, spy.empty ? 0 : n, got, err);
+    return works("read", STR_EMPTY, err) &&
+           spy.plain.read(fs, f, at, p, spy.empty ? 0 : n, got, err);
 }
 
-static bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                       struct err *err)
 {
     return works("write", STR_EMPTY, err) && spy.plain.write(fs, f, at, p, n, err);
 }
@@ -151,19 +156,22 @@ static bool leave(bool ok)
     return ok;
 }
 
-static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                struct err *err)
 {
-    const struct str range =
-        arena_printf(scenario_arena(), "%.*s %llu+%llu", STR_ARG(name), (unsigned long long)at, (unsigned long long)n);
+    const struct str range = arena_printf(scenario_arena(), "%.*s %llu+%llu", STR_ARG(name),
+                                          (unsigned long long)at, (unsigned long long)n);
     (void)b;
     return leave(enter("GET", str_ends(name, STR(".json")) ? name : range, err) &&
                  bucket_get(spy.under, name, at, n, out, err));
 }
 
-static bool get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into, struct err *err)
+static bool get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
+                     struct err *err)
 {
     (void)b;
-    return leave(enter("DOWNLOAD", name, err) && spy.under->ops->get_file(spy.under, name, fs, into, err));
+    return leave(enter("DOWNLOAD", name, err) &&
+                 spy.under->ops->get_file(spy.under, name, fs, into, err));
 }
 
 static bool head(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
@@ -178,7 +186,8 @@ static bool put(struct bucket *b, struct str name, struct str bytes, struct err 
     return leave(enter("PUT", name, err) && bucket_put(spy.under, name, bytes, err));
 }
 
-static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                     struct err *err)
 {
     (void)b;
     return leave(enter("PUT", name, err) && bucket_put_file(spy.under, name, fs, path, err));
@@ -200,14 +209,17 @@ static bool keep(void *arg, const struct bucket_object *o, struct err *err)
     struct listing *l = arg;
     (void)err;
     ARENA_RESERVE(scenario_arena(), l->v, l->capacity, l->n + 1);
-    l->v[l->n++] = (struct bucket_object){ arena_str(scenario_arena(), o->name), o->size_bytes, o->modified_ms };
+    l->v[l->n++] = (struct bucket_object){ arena_str(scenario_arena(), o->name), o->size_bytes,
+                                           o->modified_ms };
     return true;
 }
 
-static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err)
 {
     struct listing l = { 0 };
-    bool ok = leave(enter("LIST", folder, err) && bucket_list(spy.under, folder, recursive, keep, &l, err));
+    bool ok = leave(enter("LIST", folder, err) &&
+                    bucket_list(spy.under, folder, recursive, keep, &l, err));
     (void)b;
     for (size_t i = 0; ok && i < l.n; i++)
         ok = visit(arg, &l.v[i], err);
@@ -284,11 +296,13 @@ static void add_tree(struct buf *out, struct str path, size_t root)
         return;
     assert_true(!st.is_dir || site.fs->list(site.fs, path, &names, &err));
     if (names.n == 0)
-        buf_printf(out, "%s%.*s%s", out->n ? ", " : "", STR_ARG(str_from(path, root)), st.is_dir ? "/" : "");
+        buf_printf(out, "%s%.*s%s", out->n ? ", " : "", STR_ARG(str_from(path, root)),
+                   st.is_dir ? "/" : "");
     if (!st.is_dir && scenario_has("sizes"))
         buf_printf(out, " %llu", (unsigned long long)st.size_bytes);
     for (struct str rest = buf_view(&names), name; rest.n && str_split(&rest, '\0', &name);)
-        add_tree(out, arena_printf(scenario_arena(), "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), root);
+        add_tree(out, arena_printf(scenario_arena(), "%.*s/%.*s", STR_ARG(path), STR_ARG(name)),
+                 root);
     buf_deinit(&names);
 }
 

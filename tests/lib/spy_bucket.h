@@ -19,19 +19,22 @@ struct spy_site {
     struct memfs *disk;
     struct fs *fs;
     struct bucket *bucket;
-    void (*stop)(void);                                   /* what --stops does; at first bucket_stop() */
-    void (*before)(const char *call, struct str name);    /* each call of the bucket; may be NULL */
-    int own;                                              /* while it is not 0 the test itself calls: nothing is told or fails */
+    void (*stop)(void); /* what --stops does; at first bucket_stop() */
+    void (*before)(const char *call, struct str name); /* each call of the bucket; may be NULL */
+    int own; /* while it is not 0 the test itself calls: nothing is told or fails */
 };
 extern struct spy_site site;
 
 void spy_bucket_begin(void);
 void spy_bucket_end(void);
 void spy_bucket_step(void); /* any of its verbs */
-#define SPY_BUCKET_VERBS                                                                                               \
-    { "fault", spy_bucket_step }, { "tell", spy_bucket_step }, { "write", spy_bucket_step },                           \
-        { "erase", spy_bucket_step }, { "cut", spy_bucket_step }, { "touch", spy_bucket_step },                        \
-        { "show", spy_bucket_step }, { "tree", spy_bucket_step }
+#define SPY_BUCKET_VERBS                                                                           \
+    { "fault", spy_bucket_step }, { "tell", spy_bucket_step }, { "write", spy_bucket_step },       \
+        { "erase", spy_bucket_step }, { "cut", spy_bucket_step }, { "touch", spy_bucket_step },    \
+        { "show", spy_bucket_step },                                                               \
+    {                                                                                              \
+        "tree", spy_bucket_step                                                                    \
+    }
 
 /* A bucket_parallel that says how many it is given, and does the last one first. */
 void spy_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job);

@@ -13,7 +13,7 @@ static struct {
     enum err_code code;
     enum append_status status;
     bool tells_reads, quiet;
-    series_ref life; /* the upper half of references */
+    series_ref life;       /* the upper half of references */
     struct labels *series; /* by the inner reference */
     size_t series_capacity;
 } spy;
@@ -45,7 +45,8 @@ static const char *show_histogram(const struct float_histogram *h)
     buf_printf(&b, " schema=%d%s", h->schema, hints[h->hint]);
     for (size_t i = 0; i < ARRAY_LEN(sides); i++)
         for (size_t k = 0; k < sides[i]->spans_count; k++)
-            buf_printf(&b, " %c(%d,%u)", "-+"[i], sides[i] -> spans[k].offset, sides[i]->spans[k].length);
+            buf_printf(&b, " %c(%d,%u)", "-+"[i], sides[i] -> spans[k].offset,
+                       sides[i]->spans[k].length);
     if (h->custom_values_count)
         buf_printf(&b, " bounds=%zu", h->custom_values_count);
     if (h->zero_threshold != 0 && h->zero_count == 0)
@@ -102,35 +103,42 @@ static struct labels labels_of(series_ref ref, const struct labels *ls)
 
 static bool refuses(struct labels ls, bool exemplar)
 {
-    bool of_exemplars = spy.status >= APPEND_EXEMPLAR_DUPLICATE && spy.status <= APPEND_EXEMPLAR_TOO_LONG;
-    return spy.refuses.n && str_eq(labels_get(ls, STR("__name__")), spy.refuses) && exemplar == of_exemplars;
+    bool of_exemplars =
+        spy.status >= APPEND_EXEMPLAR_DUPLICATE && spy.status <= APPEND_EXEMPLAR_TOO_LONG;
+    return spy.refuses.n && str_eq(labels_get(ls, STR("__name__")), spy.refuses) &&
+           exemplar == of_exemplars;
 }
 
 /* A series that came by its reference alone has a star. */
-static enum append_status tell(struct appender *a, struct labels of, bool by_ref, const char *what, int64_t t,
-                               enum append_status status)
+static enum append_status tell(struct appender *a, struct labels of, bool by_ref, const char *what,
+                               int64_t t, enum append_status status)
 {
     if (status != APPEND_OK && status != APPEND_BAD_HISTOGRAM)
         err_set(&a->detail, ERR_INVALID, "%.*s", STR_ARG(append_status_text(status)));
     if (!spy.quiet)
-        scenario_say("%s %s %s @%lld%s%s%s%s%.*s", by_ref ? "*" : "+", scenario_show(of), what, (long long)t,
-                     a->options.discard_out_of_order ? " in-order" : "", a->options.may_be_refused ? " optional" : "",
+        scenario_say("%s %s %s @%lld%s%s%s%s%.*s", by_ref ? "*" : "+", scenario_show(of), what,
+                     (long long)t, a->options.discard_out_of_order ? " in-order" : "",
+                     a->options.may_be_refused ? " optional" : "",
                      a->options.is_vital ? " vital" : "", status == APPEND_OK ? "" : ": ",
                      STR_ARG(append_status_text(status)));
     return status;
 }
 
-static enum append_status spy_sample(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status spy_sample(struct appender *a, series_ref *ref, const struct labels *ls,
+                                     int64_t t, double v)
 {
     const struct labels of = labels_of(*ref, ls);
     series_ref own = inner_ref(*ref);
-    enum append_status status = refuses(of, false) ? spy.status : append_sample(inner_of(a), &own, ls, t, v);
+    enum append_status status =
+        refuses(of, false) ? spy.status : append_sample(inner_of(a), &own, ls, t, v);
     *ref = own ? outer_ref(own, ls) : *ref;
     return tell(a, of, !ls, show_value(v), t, status);
 }
 
-static enum append_status spy_histogram(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t,
-                                        const struct int_histogram *h, const struct float_histogram *fh)
+static enum append_status spy_histogram(struct appender *a, series_ref *ref,
+                                        const struct labels *ls, int64_t t,
+                                        const struct int_histogram *h,
+                                        const struct float_histogram *fh)
 {
     const struct labels of = labels_of(*ref, ls);
     series_ref own = inner_ref(*ref);
@@ -138,20 +146,23 @@ static enum append_status spy_histogram(struct appender *a, series_ref *ref, con
     assert_true(!h != !fh);
     if (h ? !int_histogram_check(h, &a->detail) : !float_histogram_check(fh, &a->detail))
         return tell(a, of, !ls, "?", t, APPEND_BAD_HISTOGRAM);
-    enum append_status status = refuses(of, false) ? spy.status : append_histogram(inner_of(a), &own, ls, t, h, fh);
+    enum append_status status =
+        refuses(of, false) ? spy.status : append_histogram(inner_of(a), &own, ls, t, h, fh);
     *ref = own ? outer_ref(own, ls) : *ref;
     if (h)
         float_histogram_from_int(scenario_arena(), h, &shown);
-    return tell(a, of, !ls,
-                arena_printf(scenario_arena(), "%s%s", h ? "" : "float ", show_histogram(h ? &shown : fh)).p, t,
-                status);
+    return tell(
+        a, of, !ls,
+        arena_printf(scenario_arena(), "%s%s", h ? "" : "float ", show_histogram(h ? &shown : fh))
+            .p,
+        t, status);
 }
 
 static enum append_status spy_exemplar(struct appender *a, series_ref ref, const struct exemplar *e)
 {
     const struct labels of = labels_of(ref, NULL);
-    struct str what =
-        arena_printf(scenario_arena(), "# %s %g%s", scenario_show(e->labels), e->value, e->has_t ? "" : " untimed");
+    struct str what = arena_printf(scenario_arena(), "# %s %g%s", scenario_show(e->labels),
+                                   e->value, e->has_t ? "" : " untimed");
     return tell(a, of, true, what.p, e->t,
                 refuses(of, true) ? spy.status : append_exemplar(inner_of(a), inner_ref(ref), e));
 }
@@ -161,11 +172,13 @@ static series_ref spy_find(struct appender *a, const struct labels *ls)
     return outer_ref(append_find(inner_of(a), ls), ls);
 }
 
-static enum append_status spy_metadata(struct appender *a, series_ref ref, const struct series_metadata *m)
+static enum append_status spy_metadata(struct appender *a, series_ref ref,
+                                       const struct series_metadata *m)
 {
     if (!spy.quiet)
-        scenario_say("  %s is a %.*s, unit \"%.*s\", help \"%.*s\"", scenario_show(labels_of(ref, NULL)),
-                     STR_ARG(series_type_text(m->type)), STR_ARG(m->unit), STR_ARG(m->help));
+        scenario_say("  %s is a %.*s, unit \"%.*s\", help \"%.*s\"",
+                     scenario_show(labels_of(ref, NULL)), STR_ARG(series_type_text(m->type)),
+                     STR_ARG(m->unit), STR_ARG(m->help));
     return append_metadata(inner_of(a), inner_ref(ref), m);
 }
 
@@ -189,7 +202,8 @@ static bool spy_commit(struct appender *a, struct err *err)
     return true;
 }
 
-static bool spy_appender(struct storage *st, const struct append_options *o, struct appender **out, struct err *err)
+static bool spy_appender(struct storage *st, const struct append_options *o, struct appender **out,
+                         struct err *err)
 {
     static const struct appender_ops ops = { .sample = spy_sample,
                                              .histogram = spy_histogram,
@@ -222,12 +236,15 @@ struct spy_querier {
     struct querier base, *inner;
 };
 
-static bool spy_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool spy_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                     struct err *err)
 {
-    return works("read", err) && series_read(container_of(s, struct spy_series, base)->inner, mint, maxt, out, err);
+    return works("read", err) &&
+           series_read(container_of(s, struct spy_series, base)->inner, mint, maxt, out, err);
 }
 
-static bool spy_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool spy_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
+                       struct err *err)
 {
     struct columns c = { 0 };
     struct raw_samples raw = { 0 };
@@ -261,15 +278,16 @@ static struct querier *behind(struct querier *q)
     return container_of(q, struct spy_querier, base)->inner;
 }
 
-static void tell_read(const struct querier *q, const char *what, const struct matchers *sets, size_t n, size_t limit)
+static void tell_read(const struct querier *q, const char *what, const struct matchers *sets,
+                      size_t n, size_t limit)
 {
     if (spy.tells_reads)
-        scenario_say("%s%s in [%lld, %lld], limit %zu", what, show_matchers(sets, n), (long long)q->mint,
-                     (long long)q->maxt, limit);
+        scenario_say("%s%s in [%lld, %lld], limit %zu", what, show_matchers(sets, n),
+                     (long long)q->mint, (long long)q->maxt, limit);
 }
 
-static bool spy_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
-                       struct series_set **out, struct err *err)
+static bool spy_select(struct querier *q, const struct matchers *ms,
+                       const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     static const struct series_set_ops ops = { .next = spy_next };
     struct spy_set *set = ARENA_NEW(q->arena, struct spy_set);
@@ -279,21 +297,22 @@ static bool spy_select(struct querier *q, const struct matchers *ms, const struc
     return works("select", err) && querier_select(behind(q), ms, hints, &set->inner, err);
 }
 
-static bool spy_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
-                       struct err *err)
+static bool spy_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                       struct strs *out, struct err *err)
 {
     tell_read(q, arena_printf(scenario_arena(), "values of %.*s", STR_ARG(name)).p, ms, 1, limit);
     return works("labels", err) && querier_label_values(behind(q), name, ms, limit, out, err);
 }
 
-static bool spy_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool spy_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
+                      struct err *err)
 {
     tell_read(q, "names", ms, 1, limit);
     return works("labels", err) && querier_label_names(behind(q), ms, limit, out, err);
 }
 
-static bool spy_exemplars(struct querier *q, const struct matchers *sets, size_t count, struct exemplar_series **out,
-                          size_t *n, struct err *err)
+static bool spy_exemplars(struct querier *q, const struct matchers *sets, size_t count,
+                          struct exemplar_series **out, size_t *n, struct err *err)
 {
     tell_read(q, "exemplars", sets, count, 0);
     return works("exemplars", err) && querier_exemplars(behind(q), sets, count, out, n, err);
@@ -316,8 +335,8 @@ static void spy_close(struct querier *q)
     mem_free(q);
 }
 
-static bool spy_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out,
-                        struct err *err)
+static bool spy_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                        struct querier **out, struct err *err)
 {
     static const struct querier_ops ops = { .select = spy_select,
                                             .label_values = spy_values,
@@ -343,11 +362,12 @@ static bool spy_start_time(struct storage *st, int64_t *t)
 
 /* ---- an operator's wishes ---- */
 
-static bool spy_delete(struct storage *st, const struct matchers *sets, size_t n, int64_t mint, int64_t maxt,
-                       struct err *err)
+static bool spy_delete(struct storage *st, const struct matchers *sets, size_t n, int64_t mint,
+                       int64_t maxt, struct err *err)
 {
     (void)st;
-    scenario_say("delete %s in [%lld, %lld]", show_matchers(sets, n), (long long)mint, (long long)maxt);
+    scenario_say("delete %s in [%lld, %lld]", show_matchers(sets, n), (long long)mint,
+                 (long long)maxt);
     return works("admin", err);
 }
 
@@ -358,14 +378,16 @@ static bool spy_clean(struct storage *st, wall_ms now, struct err *err)
     return works("admin", err);
 }
 
-static bool spy_snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf *name, struct err *err)
+static bool spy_snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf *name,
+                         struct err *err)
 {
     (void)st;
     buf_printf(name, "%lld-%s-head", (long long)now, skip_head ? "without" : "with");
     return works("admin", err);
 }
 
-static void spy_status(struct storage *st, size_t limit, struct arena *a, struct storage_status *out)
+static void spy_status(struct storage *st, size_t limit, struct arena *a,
+                       struct storage_status *out)
 {
     static struct storage_count v[] = { { STR_INIT("up"), 9 },
                                         { STR_INIT("x"), 8 },
@@ -388,7 +410,8 @@ static struct strs spy_metas(struct storage *st, struct arena *a)
 
 struct storage *spy_store_begin(void)
 {
-    static const struct storage_admin_ops admin = { spy_delete, spy_clean, spy_snapshot, spy_status, spy_metas };
+    static const struct storage_admin_ops admin = { spy_delete, spy_clean, spy_snapshot, spy_status,
+                                                    spy_metas };
     static const struct storage_ops ops = { spy_querier, spy_appender, spy_start_time, &admin };
     memset(&spy, 0, sizeof spy);
     spy.base.ops = &ops;
@@ -444,10 +467,13 @@ static void put_series(struct appender *a, struct labels ls)
     }
     if (scenario_has("exemplar"))
         append_exemplar(a, ref,
-                        &(struct exemplar){ scenario_labels(STR("trace=t")), 0.5, scenario_span("exemplar", 0), true });
+                        &(struct exemplar){ scenario_labels(STR("trace=t")), 0.5,
+                                            scenario_span("exemplar", 0), true });
     for (enum series_type t = SERIES_UNKNOWN; t <= SERIES_STATESET; t++)
         if (str_eq(scenario_option("type"), series_type_text(t)))
-            append_metadata(a, ref, &(struct series_metadata){ t, scenario_option("unit"), scenario_option("help") });
+            append_metadata(
+                a, ref,
+                &(struct series_metadata){ t, scenario_option("unit"), scenario_option("help") });
 }
 
 void spy_store_series(void)
@@ -458,7 +484,7 @@ void spy_store_series(void)
     if (!scenario_has("count"))
         put_series(a, scenario_labels(scenario_word(1)));
     for (int64_t i = 0; i < scenario_number("count", 0); i++)
-        put_series(
-            a, scenario_labels(arena_printf(scenario_arena(), "%.*s,i=%lld", STR_ARG(scenario_word(1)), (long long)i)));
+        put_series(a, scenario_labels(arena_printf(scenario_arena(), "%.*s,i=%lld",
+                                                   STR_ARG(scenario_word(1)), (long long)i)));
     assert_true(append_commit(a, &err));
 }

@@ -35,8 +35,8 @@ static struct str body_of(struct str text)
 struct api_call visit_begin(struct visit *v)
 {
     struct api_call c = { .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
-    struct str target = scenario_word(1), path = str_sub(target, 0, str_find_byte(target, '?')), rest = scenario_more(),
-               name, value;
+    struct str target = scenario_word(1), path = str_sub(target, 0, str_find_byte(target, '?')),
+               rest = scenario_more(), name, value;
     struct http_header *headers = arena_alloc_array(scenario_arena(), HEADERS_MAX, sizeof *headers);
     size_t n = 0;
     while (rest.n && rest.p[0] >= 'A' && rest.p[0] <= 'Z' && str_split(&rest, '\n', &value) &&
@@ -97,13 +97,12 @@ static void pick(struct picking *p, json_t *node)
     json_t *value;
     for (size_t i = 0; i < json_array_size(node); i++)
         pick(p, json_array_get(node, i));
-    json_object_foreach(node, key, value)
-    {
+    json_object_foreach (node, key, value) {
         size_t word = FIRST_NAME;
         while (word < FIRST_NAME + p->names && !str_eq(scenario_word(word), str_c(key)))
             word++;
-        p->counted +=
-            scenario_word(FIRST_NAME).p[0] == '#' && str_eq(str_from(scenario_word(FIRST_NAME), 1), str_c(key));
+        p->counted += scenario_word(FIRST_NAME).p[0] == '#' &&
+                      str_eq(str_from(scenario_word(FIRST_NAME), 1), str_c(key));
         if (word < FIRST_NAME + p->names)
             pick_member(p, word, value);
         else
@@ -160,14 +159,16 @@ static void say_frames(struct str body, size_t sum_bytes)
 static struct str part_of(struct str body)
 {
     body = str_from(body, str_find(body, scenario_option("from")));
-    return arena_str(scenario_arena(), scenario_has("until")
-                                           ? str_trim(str_sub(body, 0, str_find(body, scenario_option("until"))))
-                                           : body);
+    return arena_str(scenario_arena(),
+                     scenario_has("until")
+                         ? str_trim(str_sub(body, 0, str_find(body, scenario_option("until"))))
+                         : body);
 }
 
 static struct str whole_body(struct http_response *res)
 {
-    struct str encoding = http_header_get(res->headers, res->headers_count, STR("Content-Encoding"));
+    struct str encoding =
+        http_header_get(res->headers, res->headers_count, STR("Content-Encoding"));
     struct buf piece = { 0 }, plain = { 0 };
     struct err err = { 0 };
     bool whole = true;

@@ -25,10 +25,10 @@ struct api_call visit_begin(struct visit *v);
 /* It has to be answered, once. Says how, and frees it. */
 void visit_end(struct visit *v);
 
-#define VISIT_VERBS(run)                                                                                               \
-    { "GET", run }, { "HEAD", run }, { "POST", run }, { "PUT", run }, { "DELETE", run },                               \
-    {                                                                                                                  \
-        "OPTIONS", run                                                                                                 \
+#define VISIT_VERBS(run)                                                                           \
+    { "GET", run }, { "HEAD", run }, { "POST", run }, { "PUT", run }, { "DELETE", run },           \
+    {                                                                                              \
+        "OPTIONS", run                                                                             \
     }
 
 #endif

@@ -65,8 +65,9 @@ struct replica_node {
     size_t turns_count, absent;
     unsigned generation;
     struct buf timers;
-    uint64_t hear;   /* a question to the peers that goes out then, too */
-    struct buf said; /* records and claims that go out when the step is over: to, zero, key, zero, le32 length, bytes */
+    uint64_t hear; /* a question to the peers that goes out then, too */
+    struct buf
+        said; /* records and claims that go out when the step is over: to, zero, key, zero, le32 length, bytes */
     bool due[SENDERS + FINAL + 1 + PAGES]; /* told while it was paused */
     int64_t hangs_since; /* timed seeds: the first request that was never answered; 0: none yet */
     bool hangs;
@@ -132,7 +133,8 @@ static void fail(struct sim *s, const char *what, struct str detail)
     if (s->failure)
         return;
     s->failure = what;
-    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s), STR_ARG(detail));
+    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s),
+                   STR_ARG(detail));
 }
 
 /* One line of the story, for a seed that is looked at alone. */
@@ -145,7 +147,8 @@ static void tell(const struct sim *s, const char *what, size_t i, struct str det
 static void tell_claim(const struct sim *s, size_t i, const char *what, uint64_t key, struct str to)
 {
     if (s->verbose)
-        printf("%9lld %zu %s %llx %.*s\n", (long long)now_ms(s), i, what, (unsigned long long)key, STR_ARG(to));
+        printf("%9lld %zu %s %llx %.*s\n", (long long)now_ms(s), i, what, (unsigned long long)key,
+               STR_ARG(to));
 }
 
 static struct sim *current; /* callbacks of a replica know only its number */
@@ -211,7 +214,10 @@ static void on_record(void *arg, struct str bytes)
 
 static void on_claim(void *arg, struct str to, struct str bytes)
 {
-    static const char *const words[] = { [CLAIM_FAIL] = "fails", [CLAIM_ASK] = "asks", [CLAIM_DUE] = "is due", [CLAIM_YES] = "says yes",
+    static const char *const words[] = { [CLAIM_FAIL] = "fails",
+                                         [CLAIM_ASK] = "asks",
+                                         [CLAIM_DUE] = "is due",
+                                         [CLAIM_YES] = "says yes",
                                          [CLAIM_BUSY] = "is busy" };
     struct claim_message m;
     struct claim_reader r;
@@ -232,7 +238,8 @@ static void compared(void *arg, struct world *w, size_t i, uint64_t tag)
     (void)w;
     set_clock(s, i);
     tell(s, "has heard the others", i, STR_EMPTY);
-    alert_world_step(&s->nodes[i].a, &(struct dispatch_event){ .kind = DISPATCH_HEARD, .heard = tag });
+    alert_world_step(&s->nodes[i].a,
+                     &(struct dispatch_event){ .kind = DISPATCH_HEARD, .heard = tag });
 }
 
 static void ignore_record(void *arg, struct str record)
@@ -252,13 +259,15 @@ static void merge(struct sim *s, size_t i, const struct replica *r, struct str b
         return;
     }
     while (rest.n)
-        rest = str_from(rest, r->merge(r->state, alert_world_wall(&s->nodes[i].a), rest, 500, ignore_record, &news));
+        rest = str_from(rest, r->merge(r->state, alert_world_wall(&s->nodes[i].a), rest, 500,
+                                       ignore_record, &news));
     if (news && bytes.n <= GOSSIP_RELAY_BYTES_MAX)
         world_relay(s->world, i, r->key, bytes);
     alert_world_step(&s->nodes[i].a, NULL);
 }
 
-static void deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes, bool full)
+static void deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes,
+                    bool full)
 {
     struct sim *s = arg;
     struct replica_node *n = &s->nodes[i];
@@ -273,7 +282,8 @@ static void deliver(void *arg, struct world *w, size_t i, struct str key, struct
     if (!str_eq(key, STR(CLAIMS_MESH_KEY)))
         return;
     for (claim_reader_init(&r, bytes); claim_reader_next(&r, &claim);)
-        alert_world_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_CLAIMS, .claims = &claim, .claims_count = 1 });
+        alert_world_step(&n->a, &(struct dispatch_event){
+                                    .kind = DISPATCH_CLAIMS, .claims = &claim, .claims_count = 1 });
 }
 
 static void state(void *arg, struct world *w, size_t i, bool own, struct buf *out)
@@ -334,7 +344,8 @@ static void tell_members(struct sim *s, size_t i)
     size_t absent = 0;
     for (size_t k = 0; k < all.n; k++)
         absent += members[k].absent;
-    (void)snprintf(text, sizeof text, "is %zu of %zu, %zu absent, %s", all.self, all.n, absent, v.ready ? "settled" : "settling");
+    (void)snprintf(text, sizeof text, "is %zu of %zu, %zu absent, %s", all.self, all.n, absent,
+                   v.ready ? "settled" : "settling");
     tell(s, text, i, STR_EMPTY);
     s->nodes[i].turns_count = v.turns_count;
     s->nodes[i].absent = absent;
@@ -346,7 +357,11 @@ static void tell_members(struct sim *s, size_t i)
 static void member(void *arg, struct world *w, size_t i, const struct gossip_effect *e)
 {
     (void)w;
-    tell(arg, e->kind != GOSSIP_MEMBER_LEFT ? "hears of" : e->dead ? "misses" : "hears the good-bye of", i, e->name);
+    tell(arg,
+         e->kind != GOSSIP_MEMBER_LEFT ? "hears of"
+         : e->dead                     ? "misses"
+                                       : "hears the good-bye of",
+         i, e->name);
     tell_members(arg, i);
 }
 
@@ -360,28 +375,30 @@ static void crashed(void *arg, struct world *w, size_t i)
     tell(s, "dies", i, STR_EMPTY);
     buf_reset(&n->timers);
     if (rng_below(&s->rng, 2))
-        (void)dispatch_snapshot_timers(n->a.d, n->a.now, alert_world_wall(&n->a), &cursor, SIZE_MAX, &n->timers);
+        (void)dispatch_snapshot_timers(n->a.d, n->a.now, alert_world_wall(&n->a), &cursor, SIZE_MAX,
+                                       &n->timers);
     alert_world_stop_dispatch(&n->a);
     buf_reset(&n->said);
     n->hear = 0;
 }
 
-#define CONFIG(interval)                              \
-    "route:\n"                                        \
-    "  receiver: r\n"                                 \
-    "  group_by: [alertname]\n"                       \
-    "  group_wait: 2s\n"                              \
-    "  group_interval: " interval "\n"                \
-    "  repeat_interval: 4h\n"                         \
-    "inhibit_rules:\n"                                \
-    "- source_matchers: ['alertname=\"A0\"']\n"       \
-    "  target_matchers: ['alertname=\"A1\"']\n"       \
-    "  equal: [team]\n"                               \
-    "receivers:\n"                                    \
-    "- name: r\n"                                     \
-    "  webhook_configs:\n"                            \
+#define CONFIG(interval)                                                                           \
+    "route:\n"                                                                                     \
+    "  receiver: r\n"                                                                              \
+    "  group_by: [alertname]\n"                                                                    \
+    "  group_wait: 2s\n"                                                                           \
+    "  group_interval: " interval "\n"                                                             \
+    "  repeat_interval: 4h\n"                                                                      \
+    "inhibit_rules:\n"                                                                             \
+    "- source_matchers: ['alertname=\"A0\"']\n"                                                    \
+    "  target_matchers: ['alertname=\"A1\"']\n"                                                    \
+    "  equal: [team]\n"                                                                            \
+    "receivers:\n"                                                                                 \
+    "- name: r\n"                                                                                  \
+    "  webhook_configs:\n"                                                                         \
     "  - url: http://x/\n"
-static const char config_usual[] = CONFIG("20s"), config_short[] = CONFIG("8s"); /* shorter than the peer timeout */
+static const char config_usual[] = CONFIG("20s"),
+                  config_short[] = CONFIG("8s"); /* shorter than the peer timeout */
 enum { GROUP_WAIT_MS = 2000, GROUP_INTERVAL_MS = 20000 };
 
 static void start(struct sim *s, size_t i, bool new_name)
@@ -429,7 +446,8 @@ static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_
 {
     struct sim *s = current;
     size_t i = (size_t)(uintptr_t)arg;
-    *delay_ms = 1 + (int64_t)rng_below(&s->rng, rng_below(&s->rng, 10) || s->kind == TIMED ? 100 : 2000);
+    *delay_ms =
+        1 + (int64_t)rng_below(&s->rng, rng_below(&s->rng, 10) || s->kind == TIMED ? 100 : 2000);
     s->attempts++;
     tell(s, sent->firing_count ? "tries firing" : "tries resolved", i, sent->group_key);
     tell(s, "   what", (size_t)sent->reason, sent->alerts);
@@ -449,8 +467,8 @@ static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_
     if (s->accepted_count == ACCEPTED_MAX)
         fail(s, "too many notifications under way", sent->group_key);
     else
-        s->accepted[s->accepted_count++] = (struct accepted){ now_ms(s) + *delay_ms, i,
-                                                              (size_t)(sent - s->nodes[i].a.sent) };
+        s->accepted[s->accepted_count++] =
+            (struct accepted){ now_ms(s) + *delay_ms, i, (size_t)(sent - s->nodes[i].a.sent) };
     return SEND_DONE;
 }
 
@@ -488,27 +506,36 @@ static void accept_one(struct sim *s, const struct accepted *x)
     bool in_any_order = false;
     if (g->any) {
         const struct alert_world_sent *last = &s->nodes[g->node].a.sent[g->sent];
-        bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count) ||
+        bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes,
+                               last->firing_count) ||
                     (a->firing_count == 0 && last->firing_count) ||
-                    !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes, last->resolved_count);
+                    !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes,
+                               last->resolved_count);
         bool must_be = s->mild || str_find(g->key, STR("Final")) != STR_NPOS;
         /* An upstream node and another cannot know of each other before the log has travelled; nor can, where packets are lost, who
          * wakes up while another is at it, and tries or lends; nor who takes a replica for dead that is not. */
-        bool strangers = world_is_upstream(s->world, x->node) || world_is_upstream(s->world, g->node) ||
-                         any_has_just_woken(s) || s->nodes[x->node].absent || s->nodes[g->node].absent;
+        bool strangers = world_is_upstream(s->world, x->node) ||
+                         world_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
+                         s->nodes[x->node].absent || s->nodes[g->node].absent;
         bool crossed = strangers && now_ms(s) - g->accepted_ms < CROSSED_MS;
-        bool given_up = crossed || g->unknown || a->cancelled; /* accepted after its flush's time was over: nobody can know */
+        bool given_up =
+            crossed || g->unknown ||
+            a->cancelled; /* accepted after its flush's time was over: nobody can know */
         if (!news && must_be && !given_up) {
             char text[200];
-            int n = snprintf(text, sizeof text, "%.*s by %zu at %lld, before by %zu at %lld", STR_ARG(g->key), x->node,
-                             (long long)a->at_ms, g->node, (long long)last->at_ms);
+            int n = snprintf(text, sizeof text, "%.*s by %zu at %lld, before by %zu at %lld",
+                             STR_ARG(g->key), x->node, (long long)a->at_ms, g->node,
+                             (long long)last->at_ms);
             fail(s, "twice", str_of(text, (size_t)n < sizeof text ? (size_t)n : sizeof text - 1));
         }
-        bool same = a->firing_count == last->firing_count && is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count);
+        bool same =
+            a->firing_count == last->firing_count &&
+            is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count);
         in_any_order = !same && crossed;
     }
     g->any = true;
-    g->unknown = a->cancelled || !awake(s, x->node) || in_any_order; /* nobody hears of it, or knows which came last */
+    g->unknown = a->cancelled || !awake(s, x->node) ||
+                 in_any_order; /* nobody hears of it, or knows which came last */
     g->node = x->node;
     g->sent = x->sent;
     g->accepted_ms = now_ms(s);
@@ -526,7 +553,8 @@ static void accept_due(struct sim *s)
         if (first == s->accepted_count)
             return;
         struct accepted x = s->accepted[first];
-        memmove(&s->accepted[first], &s->accepted[first + 1], (s->accepted_count - first - 1) * sizeof x);
+        memmove(&s->accepted[first], &s->accepted[first + 1],
+                (s->accepted_count - first - 1) * sizeof x);
         s->accepted_count--;
         accept_one(s, &x);
     }
@@ -536,7 +564,8 @@ static void accept_due(struct sim *s)
 
 static int64_t to_world(const struct sim *s, size_t i, mono_ms at)
 {
-    return at.ms == INT64_MAX ? INT64_MAX : at.ms - ALERT_WORLD_START - SKEW_MS - s->nodes[i].skew_ms;
+    return at.ms == INT64_MAX ? INT64_MAX
+                              : at.ms - ALERT_WORLD_START - SKEW_MS - s->nodes[i].skew_ms;
 }
 
 static int64_t turn_due(const struct sim *s, size_t i)
@@ -657,12 +686,18 @@ static void make_silence(struct sim *s, size_t i, int team)
     set_clock(s, i);
     const struct matcher m = { .op = MATCH_EQ, .name = STR("team"), .value = str_c(value) };
     const struct matchers set = { (struct matcher *)(uintptr_t)&m, 1 };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &set, .sets_count = 1, .starts_at = alert_world_at(&n->a, 0),
-                                 .ends_at = alert_world_at(&n->a, 7200000), .created_by = STR("me"), .comment = STR("c") };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = alert_world_at(&n->a, 0),
+                                 .ends_at = alert_world_at(&n->a, 7200000),
+                                 .created_by = STR("me"),
+                                 .comment = STR("c") };
     struct silence_changes changes;
     struct err err;
     struct buf record = { 0 };
-    if (!silence_store_set(n->a.silences, alert_world_wall(&n->a), &spec, &n->a.rng, id, &changes, &err)) {
+    if (!silence_store_set(n->a.silences, alert_world_wall(&n->a), &spec, &n->a.rng, id, &changes,
+                           &err)) {
         fail(s, "a silence is refused", err_text(&err));
         return;
     }
@@ -702,7 +737,8 @@ static void pause_node(struct sim *s, size_t i, int64_t ms)
 static void cut(struct sim *s)
 {
     if (s->mild) {
-        size_t a = (size_t)rng_below(&s->rng, NODES), detour = (a + 1 + (size_t)rng_below(&s->rng, NODES - 1)) % NODES;
+        size_t a = (size_t)rng_below(&s->rng, NODES),
+               detour = (a + 1 + (size_t)rng_below(&s->rng, NODES - 1)) % NODES;
         for (size_t b = 0; b < NODES; b++)
             if (a != b && b != detour && rng_below(&s->rng, 2))
                 world_cut(s->world, a, b, true);
@@ -714,7 +750,9 @@ static void cut(struct sim *s)
     for (size_t a = 0; a < NODES; a++)
         for (size_t b = 0; b < NODES; b++) {
             bool apart = ((side >> a) & 1) != ((side >> b) & 1);
-            if (a != b && (kind == 0 ? apart : kind == 1 ? apart && a < b : rng_below(&s->rng, 4) == 0))
+            if (a != b && (kind == 0   ? apart
+                           : kind == 1 ? apart && a < b
+                                       : rng_below(&s->rng, 4) == 0))
                 world_cut(s->world, a, b, true);
         }
     s->cut_until = now_ms(s) + 1000 + (int64_t)rng_below(&s->rng, 60000);
@@ -780,18 +818,21 @@ static bool is_muted(const struct sim *s, const struct sender *x)
 static void check_said(struct sim *s)
 {
     /* Its own turn, as upstream counts it, a claim that ends by its bound, a flush that is repeated, an attempt. */
-    const int64_t bound_ms = GROUP_WAIT_MS + (NODES - 1) * PEER_TIMEOUT_MS + CLAIM_MS + 2 * GROUP_INTERVAL_MS + 20000;
+    const int64_t bound_ms =
+        GROUP_WAIT_MS + (NODES - 1) * PEER_TIMEOUT_MS + CLAIM_MS + 2 * GROUP_INTERVAL_MS + 20000;
     if (now_ms(s) < s->broken_until)
         s->broken_last = now_ms(s);
     for (size_t k = 0; k < ARRAY_LEN(s->senders); k++) {
         const struct sender *x = &s->senders[k];
         int64_t since = x->since_ms > s->broken_last ? x->since_ms : s->broken_last;
         since = since > s->ready_ms ? since : s->ready_ms;
-        if (!x->firing || is_muted(s, x) || s->ready_ms == INT64_MAX || now_ms(s) - since < bound_ms)
+        if (!x->firing || is_muted(s, x) || s->ready_ms == INT64_MAX ||
+            now_ms(s) - since < bound_ms)
             continue;
         bool said = false;
         for (size_t g = 0; g < s->groups_count; g++) {
-            const struct alert_world_sent *a = &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
+            const struct alert_world_sent *a =
+                &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
             said = said || has(a->firing_hashes, a->firing_count, x->hash);
         }
         if (!said)
@@ -861,7 +902,8 @@ static void last_groups(struct sim *s)
     bool is_silenced = s->silenced[2];
     for (int i = 0; i < 3; i++)
         tick(s, true);
-    for (int i = 0; i < 12; i++) /* clocks differ: it is active everywhere only when the last of them says so */
+    for (int i = 0; i < 12;
+         i++) /* clocks differ: it is active everywhere only when the last of them says so */
         tick(s, true);
     if (!silences_everywhere(s))
         fail(s, "silence", STR("not heard within 15 s of calm"));
@@ -874,7 +916,8 @@ static void last_groups(struct sim *s)
     for (size_t k = SENDERS; k < SENDERS + FINAL && !s->failure; k++) {
         bool said = false;
         for (size_t g = 0; g < s->groups_count; g++) {
-            const struct alert_world_sent *a = &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
+            const struct alert_world_sent *a =
+                &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
             said = said || has(a->firing_hashes, a->firing_count, s->senders[k].hash);
         }
         if (!said)
@@ -990,7 +1033,9 @@ static void make_senders(struct sim *s)
     for (size_t k = 0; k < ARRAY_LEN(s->senders); k++) {
         struct sender *x = &s->senders[k];
         char name[24];
-        x->team = k < SENDERS ? (int)rng_below(&s->rng, 2) : k < SENDERS + FINAL ? 0 : (int)(k - SENDERS - FINAL) + 2;
+        x->team = k < SENDERS           ? (int)rng_below(&s->rng, 2)
+                  : k < SENDERS + FINAL ? 0
+                                        : (int)(k - SENDERS - FINAL) + 2;
         if (k < SENDERS)
             (void)snprintf(name, sizeof name, "A%zu", k % 8);
         else if (k < SENDERS + FINAL)
@@ -1000,7 +1045,8 @@ static void make_senders(struct sim *s)
         else
             (void)snprintf(name, sizeof name, "Page%zu", k - FIRST_PAGE);
         const char *team = k < SENDERS || k >= SENDERS + FINAL ? "t" : "free";
-        (void)snprintf(x->labels, sizeof x->labels, "alertname=%s,instance=i%zu,team=%s%d", name, k, team, x->team);
+        (void)snprintf(x->labels, sizeof x->labels, "alertname=%s,instance=i%zu,team=%s%d", name, k,
+                       team, x->team);
         x->set = alert_world_labels(&s->nodes[0].a, x->labels);
         x->hash = labels_nflog_hash(x->set);
     }
@@ -1011,7 +1057,9 @@ static void make_world(struct sim *s)
     struct world_config config = {
         .seed = s->seed,
         .nodes = NODES,
-        .loss_permille = (unsigned)rng_below(&s->rng, s->kind == TIMED ? 10 : s->mild ? 200 : 300),
+        .loss_permille = (unsigned)rng_below(&s->rng, s->kind == TIMED ? 10
+                                                      : s->mild        ? 200
+                                                                       : 300),
         .duplicate_permille = (unsigned)rng_below(&s->rng, 100),
         .delay_min_ms = (int64_t)rng_below(&s->rng, 20),
         .upstream = s->mild || rng_below(&s->rng, 2) ? 0 : (size_t)rng_below(&s->rng, NODES),
@@ -1019,7 +1067,8 @@ static void make_world(struct sim *s)
         .peer_timeout_ms = PEER_TIMEOUT_MS,
         .app = { s, deliver, state, member, crashed, compared },
     };
-    config.delay_max_ms = config.delay_min_ms + (int64_t)rng_below(&s->rng, s->kind == WILD ? 200 : 100);
+    config.delay_max_ms =
+        config.delay_min_ms + (int64_t)rng_below(&s->rng, s->kind == WILD ? 200 : 100);
     if (s->kind == TIMED) {
         config.upstream = (size_t)rng_below(&s->rng, 3);
         config.upstream_from = (size_t)rng_below(&s->rng, NODES);
@@ -1055,7 +1104,9 @@ static void drop_world(struct sim *s)
 
 static bool simulate(uint64_t seed, bool verbose)
 {
-    static const char *const kinds[] = { [MILD] = "mild", [BROKEN] = "broken", [WILD] = "wild", [TIMED] = "timed" };
+    static const char *const kinds[] = {
+        [MILD] = "mild", [BROKEN] = "broken", [WILD] = "wild", [TIMED] = "timed"
+    };
     static struct sim sim; /* large */
     struct sim *s = current = &sim;
     memset(s, 0, sizeof *s);
@@ -1090,9 +1141,9 @@ static bool simulate(uint64_t seed, bool verbose)
     for (size_t g = 0; g < s->groups_count; g++)
         said += s->groups[g].count;
     if (s->failure || verbose)
-        printf("seed=0x%llx %s %s %s (%zu attempts, %zu accepted, %zu silences, %.0f s)\n", (unsigned long long)seed,
-               kinds[s->kind], s->failure ? s->failure : "passed", s->detail, s->attempts, said,
-               s->silences_count, (double)now_ms(s) / 1000);
+        printf("seed=0x%llx %s %s %s (%zu attempts, %zu accepted, %zu silences, %.0f s)\n",
+               (unsigned long long)seed, kinds[s->kind], s->failure ? s->failure : "passed",
+               s->detail, s->attempts, said, s->silences_count, (double)now_ms(s) / 1000);
     bool ok = !s->failure;
     drop_world(s);
     return ok;

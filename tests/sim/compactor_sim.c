@@ -24,9 +24,9 @@
 #include <stdlib.h>
 
 enum { SERVERS_MAX = 3, BLOCKS_MAX = 30, SERIES = 2, POINTS = 6, LIVES_MAX = 12 };
-#define HOUR_MS  INT64_C(3600000)
-#define BLOCK_MS (2 * HOUR_MS)
-#define START_MS (INT64_C(1740787200000)) /* a Saturday at midnight */
+#define HOUR_MS     INT64_C(3600000)
+#define BLOCK_MS    (2 * HOUR_MS)
+#define START_MS    (INT64_C(1740787200000)) /* a Saturday at midnight */
 #define SAMPLES_MAX (SERVERS_MAX * BLOCKS_MAX * SERIES * POINTS)
 
 struct sim {
@@ -40,7 +40,8 @@ struct sim {
     int64_t times[SAMPLES_MAX]; /* of each sample; its value is its number */
     size_t samples;
     unsigned seen[SAMPLES_MAX];
-    double counted, stood_for; /* by downsampled blocks, and samples of those that they were made of */
+    double counted,
+        stood_for; /* by downsampled blocks, and samples of those that they were made of */
 };
 static _Thread_local wall_ms now_ms;
 
@@ -61,8 +62,12 @@ static bool upload_block(struct sim *s, size_t server, size_t number, struct err
 {
     char name[2] = { (char)('a' + server), 0 };
     struct label labels[] = { { STR("cluster"), STR("c") }, { STR("replica"), str_c(name) } };
-    struct given_block g = { .labels = { labels, 2 }, .mint = START_MS + (int64_t)number * BLOCK_MS, .offset_ms = (int64_t)server * 1000,
-                             .step_ms = BLOCK_MS / POINTS, .series = SERIES, .value = (double)s->samples };
+    struct given_block g = { .labels = { labels, 2 },
+                             .mint = START_MS + (int64_t)number * BLOCK_MS,
+                             .offset_ms = (int64_t)server * 1000,
+                             .step_ms = BLOCK_MS / POINTS,
+                             .series = SERIES,
+                             .value = (double)s->samples };
     struct ulid u = ulid_new(g.mint + BLOCK_MS, &s->rng);
     g.maxt = g.mint + BLOCK_MS;
     for (size_t i = 0; i < SERIES * POINTS; i++)
@@ -77,7 +82,8 @@ static bool fill(struct sim *s)
     s->blocks = 4 + rng_below(&s->rng, BLOCKS_MAX - 3);
     for (size_t i = 0; i < s->servers; i++)
         for (size_t k = 0; k < s->blocks; k++)
-            if (rng_below(&s->rng, 12) && !upload_block(s, i, k, &err)) /* with a gap now and then */
+            if (rng_below(&s->rng, 12) &&
+                !upload_block(s, i, k, &err)) /* with a gap now and then */
                 return fail(s, "set-up", err.text);
     memfs_write_back(s->disk);
     return true;
@@ -85,7 +91,8 @@ static bool fill(struct sim *s)
 
 /* ---- what can be read ---- */
 
-static bool see_chunk(struct sim *s, int64_t resolution_ms, const struct chunk_bytes *c, struct err *err)
+static bool see_chunk(struct sim *s, int64_t resolution_ms, const struct chunk_bytes *c,
+                      struct err *err)
 {
     struct columns columns = { 0 };
     struct aggr_chunk aggr;
@@ -122,7 +129,8 @@ static bool see_block(struct sim *s, const struct bucket_block *b, struct err *e
     while (ok && postings_next(p)) {
         ok = index_series_read(&block->index, p->at, &series, err);
         for (size_t i = 0; ok && i < series.chunks_count; i++)
-            ok = segments_chunk(&block->chunks, series.chunks[i].ref, &bytes, err) && see_chunk(s, b->thanos.resolution_ms, &bytes, err);
+            ok = segments_chunk(&block->chunks, series.chunks[i].ref, &bytes, err) &&
+                 see_chunk(s, b->thanos.resolution_ms, &bytes, err);
     }
     index_series_deinit(&series);
     block_release(block);
@@ -136,7 +144,8 @@ static double samples_behind(const struct bucket_blocks *all, const struct bucke
 {
     for (size_t i = 0; i < all->n && coarse->thanos.resolution_ms > 0; i++) {
         const struct block_meta *m = &all->v[i]->meta;
-        if (all->v[i]->thanos.resolution_ms == 0 && m->sources_count == coarse->meta.sources_count &&
+        if (all->v[i]->thanos.resolution_ms == 0 &&
+            m->sources_count == coarse->meta.sources_count &&
             memcmp(m->sources, coarse->meta.sources, m->sources_count * sizeof *m->sources) == 0)
             return (double)m->stats.samples;
     }
@@ -158,7 +167,8 @@ static bool check(struct sim *s, bool ended)
     s->counted = s->stood_for = 0;
     for (size_t i = 0; ok && i < all.n; i++) {
         const struct bucket_block *b = all.v[i];
-        if (b->state == BLOCK_BROKEN || (ended && (b->state != BLOCK_WHOLE || b->marked[MARK_DELETION])))
+        if (b->state == BLOCK_BROKEN ||
+            (ended && (b->state != BLOCK_WHOLE || b->marked[MARK_DELETION])))
             ok = fail(s, "once", "something is left that should have gone");
         else if (b->state == BLOCK_WHOLE)
             ok = see_block(s, b, &err) || fail(s, "whole", err.text);
@@ -166,7 +176,8 @@ static bool check(struct sim *s, bool ended)
     }
     for (size_t i = 0; ok && i < s->samples; i++)
         if ((s->seen[i] == 0 && !may_go(s, i)) || (ended && s->seen[i] > 1))
-            ok = fail(s, s->seen[i] ? "once" : "kept", s->seen[i] ? "a sample is there twice" : "a sample is lost");
+            ok = fail(s, s->seen[i] ? "once" : "kept",
+                      s->seen[i] ? "a sample is there twice" : "a sample is lost");
     bucket_blocks_deinit(&all);
     return ok;
 }
@@ -179,12 +190,23 @@ static bool round_of(struct sim *s, int64_t delay_ms, struct err *err)
     struct matcher second;
     if (!matcher_init(&second, MATCH_EQ, STR("n"), STR("1"), err))
         return false;
-    const struct series_retention rule = { .text = STR("second"), .matchers = { &second, 1 }, .keep_ms = 48 * HOUR_MS };
+    const struct series_retention rule = { .text = STR("second"),
+                                           .matchers = { &second, 1 },
+                                           .keep_ms = 48 * HOUR_MS };
     const struct compactor_options o = {
-        .series_retention = &rule, .series_retention_count = s->forgets,
-        .bucket = s->bucket, .fs = memfs_fs(s->disk), .dir = STR("work"), .now = now, .seed = rng_u64(&s->rng),
-        .replica_labels = { replica, s->replicas }, .vertical = s->replicas, .downsamples = true, .level_max = 4,
-        .delete_delay_ms = delay_ms, .filter = { .mint = INT64_MIN, .maxt = INT64_MAX },
+        .series_retention = &rule,
+        .series_retention_count = s->forgets,
+        .bucket = s->bucket,
+        .fs = memfs_fs(s->disk),
+        .dir = STR("work"),
+        .now = now,
+        .seed = rng_u64(&s->rng),
+        .replica_labels = { replica, s->replicas },
+        .vertical = s->replicas,
+        .downsamples = true,
+        .level_max = 4,
+        .delete_delay_ms = delay_ms,
+        .filter = { .mint = INT64_MIN, .maxt = INT64_MAX },
     };
     struct compactor *c = compactor_new(&o);
     bool ok = compactor_round(c, err);
@@ -237,7 +259,8 @@ static bool finish(struct sim *s)
         return false;
     if (s->verbose)
         printf("%zu samples, %.0f in downsampled blocks\n", s->samples, s->counted);
-    return s->forgets || s->counted == s->stood_for || fail(s, "coarse", "counts do not add up to the samples");
+    return s->forgets || s->counted == s->stood_for ||
+           fail(s, "coarse", "counts do not add up to the samples");
 }
 
 static bool simulate(uint64_t seed, bool verbose)

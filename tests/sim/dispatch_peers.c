@@ -39,7 +39,8 @@ struct flight { /* attempts in flight for one key */
     struct str key;
     size_t count;
     int64_t together_since_ms;
-    uint64_t said_firing; /* the last state that was accepted: alerts that fired in it, as bits of the world */
+    uint64_t
+        said_firing; /* the last state that was accepted: alerts that fired in it, as bits of the world */
     bool said;
     int64_t said_ms, failed_ms;
     size_t fails; /* in a row */
@@ -76,7 +77,8 @@ static void fail(struct sim *s, const char *what, struct str detail)
     if (s->failure)
         return;
     s->failure = what;
-    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s), STR_ARG(detail));
+    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s),
+                   STR_ARG(detail));
 }
 
 /* ---- Network ---- */
@@ -88,7 +90,8 @@ static bool passes(struct sim *s, size_t from, size_t to)
     return rng_below(&s->rng, 100) >= (uint64_t)s->loss_percent;
 }
 
-static const struct str names[NODES_MAX] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("c"), STR_INIT("d") };
+static const struct str names[NODES_MAX] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("c"),
+                                             STR_INIT("d") };
 
 static void broadcast(struct node *n, struct str name, bool is_claim, struct str bytes)
 {
@@ -102,7 +105,8 @@ static void broadcast(struct node *n, struct str name, bool is_claim, struct str
         }
         int64_t travel = 1 + (int64_t)rng_below(&s->rng, TRAVEL_MS - 1);
         s->messages[s->messages_count++] =
-            (struct message){ mono_add(n->w.now, travel), to, is_claim, arena_str(&s->arena, bytes) };
+            (struct message){ mono_add(n->w.now, travel), to, is_claim,
+                              arena_str(&s->arena, bytes) };
     }
 }
 
@@ -125,7 +129,9 @@ static void deliver(struct sim *s, const struct message *m)
         struct claim_message claim;
         struct claim_reader r;
         for (claim_reader_init(&r, m->bytes); claim_reader_next(&r, &claim);)
-            alert_world_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_CLAIMS, .claims = &claim, .claims_count = 1 });
+            alert_world_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_CLAIMS,
+                                                              .claims = &claim,
+                                                              .claims_count = 1 });
         return;
     }
     struct replica r = nflog_replica(n->w.log);
@@ -141,7 +147,8 @@ static void repair(struct sim *s)
         struct replica r = nflog_replica(s->nodes[from].w.log);
         replica_encode_all(&r, &all);
         for (size_t to = 0; to < s->nodes_count; to++)
-            if (to != from && s->nodes[from].up && s->nodes[to].up && !(s->parted && (from == 0) != (to == 0)))
+            if (to != from && s->nodes[from].up && s->nodes[to].up &&
+                !(s->parted && (from == 0) != (to == 0)))
                 deliver(s, &(struct message){ .to = to, .bytes = buf_view(&all) });
         buf_deinit(&all);
     }
@@ -198,8 +205,10 @@ static void begin_flight(struct sim *s, const struct alert_world_sent *a)
     /* The first six back-offs of one node end 5.7 s after the attempt at the latest. A flush that began before the last
      * success may be further on. */
     bool fresh = now_ms(s) - f->said_ms > 120000;
-    if (s->calm && fresh && f->fails && f->fails <= 3 && f->count == 1 && now_ms(s) - f->failed_ms > 6500 &&
-        now_ms(s) - f->failed_ms < 40000) /* later is another flush: the one before had nothing left to say */
+    if (s->calm && fresh && f->fails && f->fails <= 3 && f->count == 1 &&
+        now_ms(s) - f->failed_ms > 6500 &&
+        now_ms(s) - f->failed_ms <
+            40000) /* later is another flush: the one before had nothing left to say */
         fail(s, "idle", f->key);
 }
 
@@ -303,9 +312,10 @@ static void run(struct sim *s, int64_t ms)
 
 static void configure(struct node *n)
 {
-    alert_world_configure(&n->w, "route: {receiver: r, group_by: [alertname], group_wait: 5s, group_interval: 1m, "
-                                 "repeat_interval: 5m}\n"
-                                 "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_world_configure(
+        &n->w, "route: {receiver: r, group_by: [alertname], group_wait: 5s, group_interval: 1m, "
+               "repeat_interval: 5m}\n"
+               "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
 }
 
 static void post(struct sim *s, size_t i)
@@ -314,7 +324,8 @@ static void post(struct sim *s, size_t i)
     (void)snprintf(labels, sizeof labels, "alertname=A%zu,n=%zu", i % 3, i);
     for (size_t k = 0; k < s->nodes_count; k++)
         if (s->nodes[k].up)
-            alert_world_post_at(&s->nodes[k].w, labels, s->fires_since_ms[i] - now_ms(s), s->firing[i] ? 240000 : 0);
+            alert_world_post_at(&s->nodes[k].w, labels, s->fires_since_ms[i] - now_ms(s),
+                                s->firing[i] ? 240000 : 0);
 }
 
 static void toggle(struct sim *s, size_t i)
@@ -432,7 +443,8 @@ static bool simulate(uint64_t seed, bool verbose)
     for (int64_t second = 0; second < 1800 && !s->failure; second++) {
         if (second < 1300)
             act(s);
-        if (second == 1300) { /* the end of all trouble: what fires must be said by the remaining nodes */
+        if (second ==
+            1300) { /* the end of all trouble: what fires must be said by the remaining nodes */
             s->receiver_down = s->parted = false;
             s->loss_percent = 0;
             tell_members(s);
@@ -450,7 +462,8 @@ static bool simulate(uint64_t seed, bool verbose)
         attempts += s->nodes[i].w.sent_count;
     if (s->failure || verbose)
         printf("seed=0x%llx %s %s (%zu nodes, %s, %zu attempts)\n", (unsigned long long)seed,
-               s->failure ? s->failure : "passed", s->detail, s->nodes_count, s->calm ? "calm" : "disturbed", attempts);
+               s->failure ? s->failure : "passed", s->detail, s->nodes_count,
+               s->calm ? "calm" : "disturbed", attempts);
     for (size_t i = 0; i < s->nodes_count; i++)
         alert_world_deinit(&s->nodes[i].w);
     mem_free(s->messages);

@@ -33,11 +33,11 @@ struct sender { /* one alert, as its sender sees it */
     struct labels set;
     uint64_t hash;
     bool firing, ever;
-    int64_t since_ms;      /* of the present state */
-    int64_t sent_ms;       /* the last re-send */
-    int64_t end_ms;        /* what the last re-send said */
-    int64_t lapsed_ms;     /* the last re-send that came too late (after a restart) */
-    int64_t muted_ms;      /* last seen muted, or not seen at all (the process was down) */
+    int64_t since_ms;  /* of the present state */
+    int64_t sent_ms;   /* the last re-send */
+    int64_t end_ms;    /* what the last re-send said */
+    int64_t lapsed_ms; /* the last re-send that came too late (after a restart) */
+    int64_t muted_ms;  /* last seen muted, or not seen at all (the process was down) */
 };
 struct told { /* what a receiver has accepted under one log key */
     struct str key;
@@ -79,7 +79,8 @@ static void fail(struct sim *s, const char *what, struct str detail)
     if (s->failure)
         return;
     s->failure = what;
-    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s), STR_ARG(detail));
+    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)now_ms(s),
+                   STR_ARG(detail));
 }
 
 /* ---- Configuration ---- */
@@ -93,7 +94,8 @@ static void write_route(struct buf *b, struct rng *rng)
 {
     static const char *const waits[] = { "0s", "1s", "10s", "30s" };
     static const char *const intervals[] = { "10s", "20s", "1m" };
-    static const char *const groups[] = { "[team]", "[alertname]", "[alertname, team]", "['...']", "[]" };
+    static const char *const groups[] = { "[team]", "[alertname]", "[alertname, team]", "['...']",
+                                          "[]" };
     buf_printf(b, "  group_wait: %s\n  group_interval: %s\n  group_by: %s\n", pick(rng, waits, 4),
                pick(rng, intervals, 3), pick(rng, groups, 5));
 }
@@ -110,16 +112,19 @@ static void configure(struct sim *s)
     write_route(&b, rng);
     buf_c(&b, "  routes:\n  - receiver: r1\n    matchers: ['team=\"t1\"']\n");
     buf_printf(&b, "    continue: %s\n", rng_below(rng, 2) ? "true" : "false");
-    buf_c(&b, "  - receiver: r2\n    matchers: ['team=~\"t[12]\"']\n    group_interval: 15s\n    group_by: [alertname]\n");
+    buf_c(&b, "  - receiver: r2\n    matchers: ['team=~\"t[12]\"']\n    group_interval: 15s\n    "
+              "group_by: [alertname]\n");
     s->inhibits = rng_below(rng, 2);
     if (s->inhibits)
-        buf_c(&b, "inhibit_rules:\n- source_matchers: ['alertname=\"A0\"']\n  target_matchers: ['alertname=\"A1\"']\n"
+        buf_c(&b, "inhibit_rules:\n- source_matchers: ['alertname=\"A0\"']\n  target_matchers: "
+                  "['alertname=\"A1\"']\n"
                   "  equal: [team]\n");
     buf_c(&b, "receivers:\n");
     for (int i = 0; i < RECEIVERS; i++) {
         s->send_resolved[i] = i != 2;
-        buf_printf(&b, "- name: r%d\n  webhook_configs:\n  - url: http://x/\n    send_resolved: %s\n", i,
-                   s->send_resolved[i] ? "true" : "false");
+        buf_printf(&b,
+                   "- name: r%d\n  webhook_configs:\n  - url: http://x/\n    send_resolved: %s\n",
+                   i, s->send_resolved[i] ? "true" : "false");
     }
     alert_world_configure(&s->w, b.p);
     s->configured_ms = now_ms(s);
@@ -146,7 +151,8 @@ static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_
 static struct told *told_of(struct sim *s, const struct alert_world_sent *sent)
 {
     char text[512];
-    int n = snprintf(text, sizeof text, "%.*s:%.*s", STR_ARG(sent->group_key), STR_ARG(sent->receiver));
+    int n =
+        snprintf(text, sizeof text, "%.*s:%.*s", STR_ARG(sent->group_key), STR_ARG(sent->receiver));
     struct str key = str_of(text, (size_t)n);
     for (size_t i = 0; i < s->told_count; i++)
         if (str_eq(s->told[i].key, key))
@@ -174,7 +180,8 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
 static bool anything_changed_since(const struct sim *s, int64_t at_ms)
 {
     for (size_t i = 0; i < s->senders_count; i++)
-        if (s->senders[i].since_ms >= at_ms || s->senders[i].muted_ms >= at_ms || s->senders[i].lapsed_ms >= at_ms)
+        if (s->senders[i].since_ms >= at_ms || s->senders[i].muted_ms >= at_ms ||
+            s->senders[i].lapsed_ms >= at_ms)
             return true;
     return false;
 }
@@ -183,8 +190,10 @@ static bool anything_changed_since(const struct sim *s, int64_t at_ms)
 static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms)
 {
     bool ahead = x->end_ms > at_ms;
-    bool unheard = x->end_ms > s->stopped_ms && x->end_ms <= s->restarted_ms && at_ms - s->restarted_ms < LIFE_MS;
-    return x->firing && at_ms - x->since_ms > 120000 && at_ms - x->lapsed_ms > 120000 && (ahead || unheard);
+    bool unheard = x->end_ms > s->stopped_ms && x->end_ms <= s->restarted_ms &&
+                   at_ms - s->restarted_ms < LIFE_MS;
+    return x->firing && at_ms - x->since_ms > 120000 && at_ms - x->lapsed_ms > 120000 &&
+           (ahead || unheard);
 }
 
 static void check_attempt(struct sim *s, const struct alert_world_sent *a)
@@ -196,10 +205,13 @@ static void check_attempt(struct sim *s, const struct alert_world_sent *a)
         fail(s, "twice: two attempts at once", t->key);
     if (t->any) {
         const struct alert_world_sent *last = &s->w.sent[t->last_index];
-        bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count) ||
+        bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes,
+                               last->firing_count) ||
                     (a->firing_count == 0 && last->firing_count) ||
-                    !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes, last->resolved_count);
-        news = news || (!s->send_resolved[receiver_number(a->receiver)] && anything_changed_since(s, last->at_ms));
+                    !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes,
+                               last->resolved_count);
+        news = news || (!s->send_resolved[receiver_number(a->receiver)] &&
+                        anything_changed_since(s, last->at_ms));
         if (!news && !t->unknown && a->at_ms - last->at_ms < s->repeat_ms - 10000)
             fail(s, "twice: said again", t->key);
     } else if (a->firing_count == 0 && !t->unknown) {
@@ -207,7 +219,8 @@ static void check_attempt(struct sim *s, const struct alert_world_sent *a)
     }
     for (size_t i = 0; i < s->senders_count; i++) {
         const struct sender *x = &s->senders[i];
-        if (must_fire(s, x, a->at_ms) && is_subset(&x->hash, 1, a->resolved_hashes, a->resolved_count))
+        if (must_fire(s, x, a->at_ms) &&
+            is_subset(&x->hash, 1, a->resolved_hashes, a->resolved_count))
             fail(s, "false: said to be resolved", str_c(x->labels));
     }
 }
@@ -303,7 +316,8 @@ static void check_said(struct sim *s, const struct sender *x, const struct route
         if (str_eq(s->told[i].key, buf_view(&key)))
             t = &s->told[i];
     bool said_firing = t && t->any &&
-                       is_subset(&x->hash, 1, s->w.sent[t->last_index].firing_hashes, s->w.sent[t->last_index].firing_count);
+                       is_subset(&x->hash, 1, s->w.sent[t->last_index].firing_hashes,
+                                 s->w.sent[t->last_index].firing_count);
     if (x->firing && !said_firing)
         fail(s, "unsaid", buf_view(&key));
     /* A flush that finds it resolved and muted takes it out of the group without a word: upstream's way. */
@@ -413,7 +427,8 @@ static void add_silence(struct sim *s)
         (void)snprintf(text, sizeof text, "team=t%d", (int)rng_below(&s->rng, 4));
     else
         (void)snprintf(text, sizeof text, "alertname=A%d", (int)rng_below(&s->rng, 4));
-    s->silences[s->silences_count++] = alert_world_silence(&s->w, text, 0, 1000 + (int64_t)rng_below(&s->rng, 600000));
+    s->silences[s->silences_count++] =
+        alert_world_silence(&s->w, text, 0, 1000 + (int64_t)rng_below(&s->rng, 600000));
     note_mutes(s);
 }
 
@@ -424,8 +439,8 @@ static void expire_silence(struct sim *s)
     note_mutes(s);
     struct silence_changes changes;
     struct err err;
-    if (silence_store_expire(s->w.silences, alert_world_wall(&s->w), s->silences[rng_below(&s->rng, s->silences_count)],
-                             &changes, &err)) {
+    if (silence_store_expire(s->w.silences, alert_world_wall(&s->w),
+                             s->silences[rng_below(&s->rng, s->silences_count)], &changes, &err)) {
         silence_store_apply(s->w.silences, &changes);
         silence_changes_deinit(&changes);
     }
@@ -495,8 +510,8 @@ static bool simulate(uint64_t seed, bool verbose)
     s->senders_count = 1 + (size_t)rng_below(&s->rng, ALERTS_MAX);
     for (size_t i = 0; i < s->senders_count; i++) {
         struct sender *x = &s->senders[i];
-        (void)snprintf(x->labels, sizeof x->labels, "alertname=A%d,instance=i%zu,team=t%d", (int)rng_below(&s->rng, 4), i,
-                       (int)rng_below(&s->rng, 4));
+        (void)snprintf(x->labels, sizeof x->labels, "alertname=A%d,instance=i%zu,team=t%d",
+                       (int)rng_below(&s->rng, 4), i, (int)rng_below(&s->rng, 4));
         x->set = alert_world_labels(&s->w, x->labels);
         x->hash = labels_nflog_hash(x->set);
         x->muted_ms = -1;
@@ -508,8 +523,9 @@ static bool simulate(uint64_t seed, bool verbose)
     for (int64_t i = 0; i < ticks + calm && !s->failure; i++)
         tick(s, i >= ticks);
     if (s->failure || verbose)
-        printf("seed=0x%llx %s %s (%zu attempts, %zu steps, %.0f minutes)\n", (unsigned long long)seed,
-               s->failure ? s->failure : "passed", s->detail, s->w.sent_count, s->w.steps, (double)now_ms(s) / 60000);
+        printf("seed=0x%llx %s %s (%zu attempts, %zu steps, %.0f minutes)\n",
+               (unsigned long long)seed, s->failure ? s->failure : "passed", s->detail,
+               s->w.sent_count, s->w.steps, (double)now_ms(s) / 60000);
     bool ok = !s->failure;
     alert_world_deinit(&s->w);
     return ok;

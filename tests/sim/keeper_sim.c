@@ -30,7 +30,7 @@ enum {
     ALERTS = 12,
     JOBS = 8,
     PROMISE_MS = 5000,
-    WAIT_MS = 8000,     /* of a group */
+    WAIT_MS = 8000, /* of a group */
     INTERVAL_MS = 10000,
     SLACK_MS = 1500,
     EXPIRED = -1,
@@ -40,7 +40,7 @@ struct ask {
     struct keeper_ask ask;
     bool open;
     int64_t since_ms;
-    int number;         /* of what it writes: in the comment or annotation */
+    int number; /* of what it writes: in the comment or annotation */
     struct err err;
     char id[SILENCE_ID_TEXT], id_out[SILENCE_ID_TEXT], comment[24];
     struct silence_spec silence;
@@ -52,19 +52,19 @@ struct ask {
 };
 struct known { /* a silence that was acknowledged */
     char id[SILENCE_ID_TEXT];
-    int state;               /* the number in its comment, or EXPIRED */
-    int doubts[DOUBTS];      /* what it may be instead after the next start */
+    int state;          /* the number in its comment, or EXPIRED */
+    int doubts[DOUBTS]; /* what it may be instead after the next start */
     size_t doubts_count;
 };
 struct sender {
     char name[8], team[8];
     bool firing;
-    int posted, acked;       /* numbers */
-    int safe;                /* survives a power cut */
-    int kept;                /* answered while the disk was in trouble: in memory until it is well */
+    int posted, acked; /* numbers */
+    int safe;          /* survives a power cut */
+    int kept;          /* answered while the disk was in trouble: in memory until it is well */
     int64_t acked_ms;
-    int64_t since_ms;        /* its state changed */
-    int64_t down_ms;         /* of the process since then */
+    int64_t since_ms;                /* its state changed */
+    int64_t down_ms;                 /* of the process since then */
     bool told_firing, told_resolved; /* what the receiver knows, by its last word */
 };
 struct attempt {
@@ -77,18 +77,19 @@ struct sim {
     struct rng rng;
     uint64_t seed;
     int64_t now_ms;
-    bool dead;               /* nobody hears the effects any more */
+    bool dead; /* nobody hears the effects any more */
     struct keeper_job *jobs[JOBS];
     size_t jobs_count;
     bool in_sync;
-    bool killed;             /* while the disk thread was in a sync */
-    int64_t hang_ms;         /* of the next sync */
+    bool killed;     /* while the disk thread was in a sync */
+    int64_t hang_ms; /* of the next sync */
     int64_t trouble_until, well_since;
-    bool has_trouble;        /* this seed's disk */
+    bool has_trouble; /* this seed's disk */
     struct ask asks[ASKS];
     struct known known[SILENCES];
     size_t known_count;
-    int maybe[SILENCES];     /* numbers of new silences that may or may not be there after the next start */
+    int maybe
+        [SILENCES]; /* numbers of new silences that may or may not be there after the next start */
     size_t maybe_count;
     int last_number;
     struct sender alerts[ALERTS];
@@ -102,7 +103,9 @@ struct sim {
 
 static struct keeper_now now(const struct sim *s)
 {
-    return (struct keeper_now){ { 1000 + s->now_ms }, wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 }, s->now_ms) };
+    return (struct keeper_now){ { 1000 + s->now_ms },
+                                wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
+                                                 s->now_ms) };
 }
 
 static void fail(struct sim *s, const char *what, struct str detail)
@@ -110,7 +113,8 @@ static void fail(struct sim *s, const char *what, struct str detail)
     if (s->failure)
         return;
     s->failure = what;
-    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)s->now_ms, STR_ARG(detail));
+    (void)snprintf(s->detail, sizeof s->detail, "at %lld ms: %.*s", (long long)s->now_ms,
+                   STR_ARG(detail));
 }
 
 static void tell(const struct sim *s, const char *what, struct str detail, int number)
@@ -167,11 +171,16 @@ static void check_silences(struct sim *s, bool started)
 {
     struct silence_view *v = silence_store_view(keeper_silences(s->k));
     for (size_t i = 0; i < v->n; i++) {
-        int state = state_of(v->v[i], wire_time_add_ms(now(s).wall, 1)); /* an end belongs to its silence */
+        int state =
+            state_of(v->v[i], wire_time_add_ms(now(s).wall, 1)); /* an end belongs to its silence */
         struct known *n = known_of(s, v->v[i]->id);
-        bool doubted = started && (n ? is_among(n->doubts, n->doubts_count, state) : is_among(s->maybe, s->maybe_count, state));
+        bool doubted = started && (n ? is_among(n->doubts, n->doubts_count, state)
+                                     : is_among(s->maybe, s->maybe_count, state));
         if (!doubted && (!n || n->state != state))
-            fail(s, n ? "a silence is not as acknowledged" : "a silence is there that nobody was promised", v->v[i]->comment);
+            fail(s,
+                 n ? "a silence is not as acknowledged"
+                   : "a silence is there that nobody was promised",
+                 v->v[i]->comment);
         else if (doubted)
             know(s, v->v[i]->id, state);
     }
@@ -187,8 +196,10 @@ static void check_alerts(struct sim *s, bool power_cut)
 {
     for (size_t i = 0; i < ALERTS; i++) {
         struct sender *a = &s->alerts[i];
-        struct label l[] = { { STR("alertname"), str_c(a->name) }, { STR("team"), str_c(a->team) } };
-        struct alert_slot *slot = alert_store_get(keeper_alerts(s->k), labels_fingerprint((struct labels){ l, 2 }));
+        struct label l[] = { { STR("alertname"), str_c(a->name) },
+                             { STR("team"), str_c(a->team) } };
+        struct alert_slot *slot =
+            alert_store_get(keeper_alerts(s->k), labels_fingerprint((struct labels){ l, 2 }));
         int64_t found = 0;
         struct label annotation;
         if (slot) {
@@ -228,7 +239,8 @@ static void answered(struct sim *s, struct ask *a)
     a->open = false;
     if (s->dead)
         return;
-    tell(s, a->ask.ok ? "acknowledged" : "refused", a->ask.ok ? STR_EMPTY : err_text(&a->err), a->number);
+    tell(s, a->ask.ok ? "acknowledged" : "refused", a->ask.ok ? STR_EMPTY : err_text(&a->err),
+         a->number);
     if (s->now_ms - a->since_ms > PROMISE_MS)
         fail(s, "an ask took too long", str_c(a->comment));
     if (a->ask.what == KEEPER_PUT_ALERTS) {
@@ -277,7 +289,9 @@ static struct sender *alert_of(struct sim *s, struct str name)
 
 static void hear(struct sim *s, const struct notify_attempt *at)
 {
-    bool news = false, strict = !s->has_trouble || s->starts == 1; /* a cut may take what was said in its last second */
+    bool news = false,
+         strict = !s->has_trouble ||
+                  s->starts == 1; /* a cut may take what was said in its last second */
     for (size_t i = 0; i < at->n->alerts_count; i++) {
         const struct notification_alert *n = &at->n->alerts[i];
         struct sender *a = alert_of(s, alert_label_value(n->alert, STR("alertname")));
@@ -332,7 +346,10 @@ static void perform(struct sim *s)
             changed++;
             break;
         case KEEPER_LOG:
-            tell(s, e->text, e->fields_count && e->fields[0].kind == LOG_KIND_STR ? e->fields[0].u.s : STR_EMPTY, 0);
+            tell(s, e->text,
+                 e->fields_count && e->fields[0].kind == LOG_KIND_STR ? e->fields[0].u.s
+                                                                      : STR_EMPTY,
+                 0);
             s->lines++;
             break;
         case KEEPER_ALERT:
@@ -384,9 +401,12 @@ static void answer_attempts(struct sim *s)
             i++;
             continue;
         }
-        const struct notify_result r = { .attempt = s->attempts[i].id, .verdict = SEND_DONE, .seconds = 0.003 };
+        const struct notify_result r = { .attempt = s->attempts[i].id,
+                                         .verdict = SEND_DONE,
+                                         .seconds = 0.003 };
         s->attempts[i] = s->attempts[--s->attempts_count];
-        keeper_feed(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
+        keeper_feed(s->k, now(s),
+                    &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
         end_turn(s);
     }
 }
@@ -461,10 +481,16 @@ static void ask_silence(struct sim *s, bool expire)
         return;
     }
     struct str id = a->id[0] ? str_of(a->id, SILENCE_ID_TEXT) : STR_EMPTY;
-    a->matcher = (struct matcher){ .op = MATCH_EQ, .name = STR("never"), .value = chance(s, 5) ? STR("y") : STR("x") };
+    a->matcher = (struct matcher){ .op = MATCH_EQ,
+                                   .name = STR("never"),
+                                   .value = chance(s, 5) ? STR("y") : STR("x") };
     a->set = (struct matchers){ &a->matcher, 1 };
-    a->silence = (struct silence_spec){ .id = id, .sets = &a->set, .sets_count = 1, .starts_at = WIRE_TIME_ZERO,
-                                        .ends_at = wire_time_add_ms(now(s).wall, 100 * 3600000LL), .created_by = STR("me"),
+    a->silence = (struct silence_spec){ .id = id,
+                                        .sets = &a->set,
+                                        .sets_count = 1,
+                                        .starts_at = WIRE_TIME_ZERO,
+                                        .ends_at = wire_time_add_ms(now(s).wall, 100 * 3600000LL),
+                                        .created_by = STR("me"),
                                         .comment = str_c(a->comment) };
     const struct silence *before = id.n ? silence_store_get(keeper_silences(s->k), id) : NULL;
     if (before)
@@ -495,9 +521,13 @@ static void post(struct sim *s, size_t i, bool change)
     a->labels[0] = (struct label){ STR("alertname"), str_c(x->name) };
     a->labels[1] = (struct label){ STR("team"), str_c(x->team) };
     a->annotation = (struct label){ STR("n"), str_c(a->comment) };
-    a->spec = (struct alert_spec){ .labels = { a->labels, 2 }, .annotations = { &a->annotation, 1 }, .generator_url = STR_EMPTY,
-                                   .starts_at = wire_time_add_ms(now(s).wall, -1), .updated_at = now(s).wall,
-                                   .ends_at = wire_time_add_ms(now(s).wall, x->firing ? 100 * 3600000LL : 0) };
+    a->spec = (struct alert_spec){ .labels = { a->labels, 2 },
+                                   .annotations = { &a->annotation, 1 },
+                                   .generator_url = STR_EMPTY,
+                                   .starts_at = wire_time_add_ms(now(s).wall, -1),
+                                   .updated_at = now(s).wall,
+                                   .ends_at = wire_time_add_ms(now(s).wall,
+                                                               x->firing ? 100 * 3600000LL : 0) };
     a->ask.what = KEEPER_PUT_ALERTS;
     a->ask.specs = &a->spec;
     a->ask.specs_count = 1;
@@ -566,9 +596,10 @@ static void heal_disk(struct sim *s)
 
 static void configure(struct sim *s)
 {
-    struct dispatch_config c = alert_world_read(
-        "route: {receiver: r, group_by: [team], group_wait: 8s, group_interval: 10s, repeat_interval: 100h}\n"
-        "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n");
+    struct dispatch_config c =
+        alert_world_read("route: {receiver: r, group_by: [team], group_wait: 8s, group_interval: "
+                         "10s, repeat_interval: 100h}\n"
+                         "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n");
     keeper_feed(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &c });
     end_turn(s);
     route_tree_release(c.routes);
@@ -577,9 +608,13 @@ static void configure(struct sim *s)
 
 static void start(struct sim *s, bool power_cut)
 {
-    struct keeper_options o = { .silences = { .retention_ms = 120 * 3600000LL }, .retention_ms = 120 * 3600000LL,
-                                .maintenance_ms = 50 + (int64_t)rng_below(&s->rng, chance(s, 2) ? 400 : 20000), .alerts_gc_ms = 1800000,
-                                .clustered = true, .trouble_bytes_max = chance(s, 2) ? 500 : 0 };
+    struct keeper_options o = { .silences = { .retention_ms = 120 * 3600000LL },
+                                .retention_ms = 120 * 3600000LL,
+                                .maintenance_ms =
+                                    50 + (int64_t)rng_below(&s->rng, chance(s, 2) ? 400 : 20000),
+                                .alerts_gc_ms = 1800000,
+                                .clustered = true,
+                                .trouble_bytes_max = chance(s, 2) ? 500 : 0 };
     struct err err = { 0 };
     rng_seed(&o.rng, rng_u64(&s->rng));
     rng_seed(&o.dispatch.rng, rng_u64(&s->rng));
@@ -595,7 +630,9 @@ static void start(struct sim *s, bool power_cut)
     end_doubts(s);
     check_alerts(s, power_cut);
     const struct claim_members alone = { 0 };
-    keeper_feed(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
+    keeper_feed(
+        s->k, now(s),
+        &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
     configure(s);
 }
 
@@ -610,7 +647,8 @@ static void die(struct sim *s, bool power_cut)
         if (s->asks[i].open && s->asks[i].ask.what != KEEPER_PUT_ALERTS)
             add_doubt(s, &s->asks[i]);
     s->dead = true;
-    memfs_set_faults(s->disk, chance(s, 3) ? &(struct memfs_faults){ .stop_after_ops = UINT64_MAX } : &f);
+    memfs_set_faults(s->disk,
+                     chance(s, 3) ? &(struct memfs_faults){ .stop_after_ops = UINT64_MAX } : &f);
     for (size_t i = 0; i < s->jobs_count; i++) {
         while (keeper_job_step(s->jobs[i]))
             continue;
@@ -652,7 +690,9 @@ static void restart(struct sim *s)
 {
     bool power_cut = s->has_trouble && chance(s, 3);
     int64_t began = s->now_ms;
-    while (s->attempts_count && !s->killed) { /* what is on its way at the end may be told twice: not the question here */
+    while (
+        s->attempts_count &&
+        !s->killed) { /* what is on its way at the end may be told twice: not the question here */
         s->now_ms++;
         answer_attempts(s);
         run_jobs(s);
@@ -725,8 +765,9 @@ static bool simulate(uint64_t seed, bool verbose)
             configure(s);
     }
     if (s->failure || verbose)
-        printf("seed=0x%llx %s %s (%d asks, %zu starts, %zu faults, %zu lines)\n", (unsigned long long)seed,
-               s->failure ? s->failure : "passed", s->detail, s->last_number, s->starts, s->faults, s->lines);
+        printf("seed=0x%llx %s %s (%d asks, %zu starts, %zu faults, %zu lines)\n",
+               (unsigned long long)seed, s->failure ? s->failure : "passed", s->detail,
+               s->last_number, s->starts, s->faults, s->lines);
     bool ok = !s->failure;
     heal_disk(s);
     if (s->k)

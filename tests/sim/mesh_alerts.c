@@ -16,12 +16,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define NODES_MAX   8
-#define ALERTS      60
-#define RESEND_MS   60000
-#define LASTS       240000 /* endsAt: four re-sends ahead */
-#define EPOCH       1700000000000
-#define RECORD      24
+#define NODES_MAX 8
+#define ALERTS    60
+#define RESEND_MS 60000
+#define LASTS     240000 /* endsAt: four re-sends ahead */
+#define EPOCH     1700000000000
+#define RECORD    24
 
 struct side {
     struct alert_sync *sync;
@@ -61,7 +61,8 @@ static void bucket_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKET
         if (e->ends_at > now - 4 * ALERT_SYNC_INTERVAL_MS)
             out[e->fp >> 56] ^= alert_sync_mix(e->fp, e->ends_at <= now);
 }
-static void bucket_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void bucket_list(void *arg, wall_ms now, unsigned bucket,
+                        void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct side *s = arg;
     struct alert_sync_entry *e;
@@ -70,7 +71,8 @@ static void bucket_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(v
         if (e->fp >> 56 == bucket)
             visit(visit_arg, *e);
 }
-static void expiring(void *arg, wall_ms now, wall_ms before, size_t max, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void expiring(void *arg, wall_ms now, wall_ms before, size_t max,
+                     void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct side *s = arg;
     struct alert_sync_entry *e;
@@ -139,7 +141,8 @@ static void sync_step(size_t i, const struct alert_sync_event *ev)
     s->out = out;
 }
 
-static void on_deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes, bool full)
+static void on_deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes,
+                       bool full)
 {
     (void)arg;
     (void)w;
@@ -149,7 +152,8 @@ static void on_deliver(void *arg, struct world *w, size_t i, struct str key, str
         sync_step(i, &ev);
     } else if (str_eq(key, STR(ALERT_SYNC_NEWS))) {
         for (size_t at = 0; at + RECORD <= bytes.n; at += RECORD)
-            (void)merge(i, (struct alert_sync_entry){ get_le64(bytes.p + at), (wall_ms)get_le64(bytes.p + at + 8),
+            (void)merge(i, (struct alert_sync_entry){ get_le64(bytes.p + at),
+                                                      (wall_ms)get_le64(bytes.p + at + 8),
                                                       (wall_ms)get_le64(bytes.p + at + 16) });
     }
 }
@@ -169,13 +173,16 @@ static void on_member(void *arg, struct world *w, size_t i, const struct gossip_
     (void)arg;
     (void)w;
     if (!sides[i].sync) {
-        struct alert_sync_config config = { .name = world_name(world, i), .seed = rng_u64(world_rng(world)),
-                                            .store = { &sides[i], bucket_hashes, bucket_list, expiring, lookup, encode } };
+        struct alert_sync_config config = { .name = world_name(world, i),
+                                            .seed = rng_u64(world_rng(world)),
+                                            .store = { &sides[i], bucket_hashes, bucket_list,
+                                                       expiring, lookup, encode } };
         sides[i].sync = alert_sync_new(&config, &sides[i].stats);
     }
     if (e->is_self || !e->tocsin)
         return;
-    struct alert_sync_event ev = { .kind = e->kind == GOSSIP_MEMBER_LEFT ? ALERT_SYNC_PEER_DOWN : ALERT_SYNC_PEER_UP,
+    struct alert_sync_event ev = { .kind = e->kind == GOSSIP_MEMBER_LEFT ? ALERT_SYNC_PEER_DOWN
+                                                                         : ALERT_SYNC_PEER_UP,
                                    .name = e->name };
     sync_step(i, &ev);
 }
@@ -215,7 +222,9 @@ static void pass(int64_t ms)
             }
         for (size_t i = 0; i < nodes; i++) {
             struct alert_sync_event ev = { .kind = ALERT_SYNC_TIMER };
-            for (unsigned n = 0; n < 100 && sides[i].sync && alert_sync_deadline(sides[i].sync).ms <= world_now(world); n++)
+            for (unsigned n = 0; n < 100 && sides[i].sync &&
+                                 alert_sync_deadline(sides[i].sync).ms <= world_now(world);
+                 n++)
                 sync_step(i, &ev);
         }
     }
@@ -284,7 +293,9 @@ static const char *check(void)
     for (int64_t t = 0; t < 900000; t += 5000) {
         pass(5000);
         for (size_t k = 0; k < ALERTS; k++)
-            for (size_t i = 0; sources[k].active && t > RESEND_MS + 2 * ALERT_SYNC_INTERVAL_MS && i < nodes; i++) {
+            for (size_t i = 0;
+                 sources[k].active && t > RESEND_MS + 2 * ALERT_SYNC_INTERVAL_MS && i < nodes;
+                 i++) {
                 struct alert_sync_entry e;
                 if (!lookup(&sides[i], sources[k].fp, &e) || resolved(&e))
                     return "an alert that is still sent has lapsed";
@@ -306,21 +317,26 @@ static bool run_seed(uint64_t seed)
         .delay_max_ms = 1 + (int64_t)rng_below(&pick, 60),
         .peers = true,
         .skew = true,
-        .app = { .deliver = on_deliver, .state = on_state, .member = on_member, .crashed = on_crash },
+        .app = { .deliver = on_deliver,
+                 .state = on_state,
+                 .member = on_member,
+                 .crashed = on_crash },
     };
     world = world_new(&config);
     for (size_t i = 0; i < nodes; i++)
         world_start(world, i, 0);
     for (size_t k = 0; k < ALERTS; k++)
-        sources[k] = (struct source){ .fp = rng_u64(&pick), .node = rng_below(&pick, nodes), .active = rng_below(&pick, 2) };
+        sources[k] = (struct source){ .fp = rng_u64(&pick),
+                                      .node = rng_below(&pick, nodes),
+                                      .active = rng_below(&pick, 2) };
     for (uint64_t n = 30 + rng_below(&pick, 30); n > 0; n--) {
         trouble();
         pass((int64_t)rng_below(world_rng(world), 10000));
     }
     const char *why = check();
     if (why)
-        printf("FAIL seed=0x%llx: %s; replay: mesh_alerts --nodes %zu --seeds 1 --seed 0x%llx\n", (unsigned long long)seed, why, nodes,
-               (unsigned long long)seed);
+        printf("FAIL seed=0x%llx: %s; replay: mesh_alerts --nodes %zu --seeds 1 --seed 0x%llx\n",
+               (unsigned long long)seed, why, nodes, (unsigned long long)seed);
     for (size_t i = 0; i < nodes; i++) {
         alert_sync_free(sides[i].sync);
         alert_sync_out_deinit(&sides[i].out);
@@ -352,6 +368,7 @@ int main(int argc, char **argv)
     uint64_t passed = 0;
     for (uint64_t k = 0; k < seeds; k++)
         passed += run_seed(seed + k);
-    printf("%llu passed, %llu failed\n", (unsigned long long)passed, (unsigned long long)(seeds - passed));
+    printf("%llu passed, %llu failed\n", (unsigned long long)passed,
+           (unsigned long long)(seeds - passed));
     return passed == seeds ? 0 : 1;
 }

@@ -37,7 +37,8 @@ static void random_record(struct run *r, size_t node)
     if (size > sizeof text)
         size = sizeof text;
     memset(text + n, 'x', size - (size_t)n);
-    world_sets_add(r->world, r->sets, node, rng_below(rng, 2) ? STR("sil") : STR("nfl"), str_of(text, size));
+    world_sets_add(r->world, r->sets, node, rng_below(rng, 2) ? STR("sil") : STR("nfl"),
+                   str_of(text, size));
 }
 
 static void split(struct run *r)
@@ -102,7 +103,8 @@ static void on_member(void *arg, struct world *w, size_t node, const struct goss
     (void)node;
     if (e->kind != GOSSIP_MEMBER_LEFT)
         return;
-    for (size_t i = 0; i < world_nodes(w); i++) /* a name of the past may be heard of once more, and die again */
+    for (size_t i = 0; i < world_nodes(w);
+         i++) /* a name of the past may be heard of once more, and die again */
         departures += world_is_up(w, i) && str_eq(world_name(w, i), e->name);
 }
 
@@ -117,11 +119,14 @@ static struct {
     uint64_t records, packets, up;
 } totals;
 
-#define HEARD_MS  1000
-#define BEHIND_MS 5000 /* where upstream's queues may still be full: 1,400 bytes a gossip interval */
-#define CALM_MS   20000
-#define STREAM_MS 10000 /* one that was opened into a cut holds its place in an outbox so long (seed 0x66382b14cf493) */
-#define DEATH_MS  60000 /* a round of probes, the longest suspicion of a small mesh (24 s), and what health adds */
+#define HEARD_MS 1000
+#define BEHIND_MS                                                                                  \
+    5000 /* where upstream's queues may still be full: 1,400 bytes a gossip interval */
+#define CALM_MS 20000
+#define STREAM_MS                                                                                  \
+    10000 /* one that was opened into a cut holds its place in an outbox so long (seed 0x66382b14cf493) */
+#define DEATH_MS                                                                                   \
+    60000 /* a round of probes, the longest suspicion of a small mesh (24 s), and what health adds */
 
 /* What must hold once all agree. NULL, or what does not. */
 static const char *check_calm(struct run *r)
@@ -200,11 +205,13 @@ static bool run_seed(uint64_t seed, size_t nodes)
     totals.packets += world_traffic(r.world).packets;
     for (size_t i = 0; i < nodes; i++)
         totals.up += world_is_up(r.world, i);
-    const char *why = ok ? check_calm(&r) : world_converged(r.world) ? "records differ" : "members differ";
+    const char *why = ok                         ? check_calm(&r)
+                      : world_converged(r.world) ? "records differ"
+                                                 : "members differ";
     if (why) {
         ok = false;
-        printf("FAIL seed=0x%llx: %s; replay: mesh_sim --nodes %zu --seeds 1 --seed 0x%llx\n", (unsigned long long)seed, why,
-               nodes, (unsigned long long)seed);
+        printf("FAIL seed=0x%llx: %s; replay: mesh_sim --nodes %zu --seeds 1 --seed 0x%llx\n",
+               (unsigned long long)seed, why, nodes, (unsigned long long)seed);
     }
     world_free(r.world);
     world_sets_free(r.sets);
@@ -245,7 +252,8 @@ static void table_row(size_t nodes, unsigned loss_permille)
     struct world *w = world_new(&config);
     for (size_t i = 0; i < nodes; i++) {
         world_start(w, i, 0);
-        world_run(w, (int64_t)rng_below(world_rng(w), 2) + (nodes < 1000 ? 7 : 0)); /* gossip ticks are not in step */
+        world_run(w, (int64_t)rng_below(world_rng(w), 2) +
+                         (nodes < 1000 ? 7 : 0)); /* gossip ticks are not in step */
     }
     world_prefill(w);
     world_run(w, 1000);
@@ -261,8 +269,10 @@ static void table_row(size_t nodes, unsigned loss_permille)
     for (size_t i = 0; i < nodes; i++)
         have += world_sets_has(s.sets, i, STR("nfl"), s.record);
     int64_t took = world_now(w) - start;
-    printf("%6zu nodes  %3u%% loss  %s %6.1f rounds (%5lld ms)  %8llu packets  %10llu bytes  %6.1f packets a node\n", nodes,
-           loss_permille / 10, ok ? "everywhere after" : "NOT everywhere after", (double)took / 200.0, (long long)took,
+    printf("%6zu nodes  %3u%% loss  %s %6.1f rounds (%5lld ms)  %8llu packets  %10llu bytes  %6.1f "
+           "packets a node\n",
+           nodes, loss_permille / 10, ok ? "everywhere after" : "NOT everywhere after",
+           (double)took / 200.0, (long long)took,
            (unsigned long long)(after.packets - before.packets),
            (unsigned long long)(after.packet_bytes - before.packet_bytes),
            (double)(after.packets - before.packets) / (double)nodes);
@@ -313,10 +323,12 @@ int main(int argc, char **argv)
     for (uint64_t k = 0; k < seeds; k++)
         passed += run_seed(seed + k, nodes);
     if (seeds > 0)
-        printf("calm until all agree: mean %.1f s, longest %.1f s; per seed %.1f records, %.1f nodes left, %.0f packets\n",
-               (double)totals.calm_total_ms / 1000.0 / (double)seeds, (double)totals.calm_longest_ms / 1000.0,
-               (double)totals.records / (double)seeds, (double)totals.up / (double)seeds,
-               (double)totals.packets / (double)seeds);
-    printf("%llu passed, %llu failed\n", (unsigned long long)passed, (unsigned long long)(seeds - passed));
+        printf("calm until all agree: mean %.1f s, longest %.1f s; per seed %.1f records, %.1f "
+               "nodes left, %.0f packets\n",
+               (double)totals.calm_total_ms / 1000.0 / (double)seeds,
+               (double)totals.calm_longest_ms / 1000.0, (double)totals.records / (double)seeds,
+               (double)totals.up / (double)seeds, (double)totals.packets / (double)seeds);
+    printf("%llu passed, %llu failed\n", (unsigned long long)passed,
+           (unsigned long long)(seeds - passed));
     return passed == seeds ? 0 : 1;
 }

@@ -53,7 +53,9 @@ struct sim {
     bool failed;
 };
 
-#define PICK(s, ...) pick(s, (const char *const[]){ __VA_ARGS__ }, sizeof((const char *const[]){ __VA_ARGS__ }) / sizeof(char *))
+#define PICK(s, ...)                                                                               \
+    pick(s, (const char *const[]){ __VA_ARGS__ },                                                  \
+         sizeof((const char *const[]){ __VA_ARGS__ }) / sizeof(char *))
 static const char *pick(struct sim *s, const char *const *v, size_t n)
 {
     return v[rng_below(&s->rng, n)];
@@ -92,17 +94,21 @@ static bool plain_next(struct series_set *set, struct series **out, struct err *
     return series_set_next(container_of(set, struct plain_set, base)->inner, out, err);
 }
 
-static bool plain_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **out,
-                         struct err *err)
+static bool plain_select(struct querier *base, const struct matchers *ms,
+                         const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     static const struct series_set_ops ops = { .next = plain_next };
     struct plain_querier *q = container_of(base, struct plain_querier, base);
     struct plain_set *set = ARENA_NEW(base->arena, struct plain_set);
-    const struct matchers fresh = { arena_alloc_array(base->arena, ms->n + 1, sizeof *ms->v), ms->n + 1 };
+    const struct matchers fresh = { arena_alloc_array(base->arena, ms->n + 1, sizeof *ms->v),
+                                    ms->n + 1 };
     (void)hints;
     memcpy(fresh.v, ms->v, ms->n * sizeof *ms->v);
-    fresh.v[ms->n] = (struct matcher){ .op = MATCH_NE, .name = STR("never"),
-                                       .value = arena_printf(base->arena, "%llu", (unsigned long long)q->sim->selections++) };
+    fresh.v[ms->n] =
+        (struct matcher){ .op = MATCH_NE,
+                          .name = STR("never"),
+                          .value = arena_printf(base->arena, "%llu",
+                                                (unsigned long long)q->sim->selections++) };
     set->base.ops = &ops;
     *out = &set->base;
     return querier_select(q->inner, &fresh, NULL, &set->inner, err);
@@ -113,11 +119,13 @@ static void plain_close(struct querier *base)
     querier_close(container_of(base, struct plain_querier, base)->inner);
 }
 
-static bool plain_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
+static bool plain_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                          struct querier **out, struct err *err)
 {
     static const struct querier_ops ops = { .select = plain_select, .close = plain_close };
     struct plain_querier *q = ARENA_NEW(a, struct plain_querier);
-    *q = (struct plain_querier){ .base = { &ops, a, mint, maxt }, .sim = container_of(st, struct sim, plain) };
+    *q = (struct plain_querier){ .base = { &ops, a, mint, maxt },
+                                 .sim = container_of(st, struct sim, plain) };
     *out = &q->base;
     return storage_querier(tsdb_storage(q->sim->db), a, INT64_MIN, INT64_MAX, &q->inner, err);
 }
@@ -131,7 +139,8 @@ static void write_result(struct buf *out, struct promql_result *r)
         struct buf line = { 0 };
         for (size_t k = 0; k < x->labels.n; k++)
             if (!str_eq(x->labels.v[k].name, STR("__name__")))
-                buf_printf(&line, "%.*s=%.*s ", STR_ARG(x->labels.v[k].name), STR_ARG(x->labels.v[k].value));
+                buf_printf(&line, "%.*s=%.*s ", STR_ARG(x->labels.v[k].name),
+                           STR_ARG(x->labels.v[k].value));
         if (x->hn)
             promql_write_histogram(&line, x->h[0]);
         else
@@ -146,14 +155,19 @@ static void write_result(struct buf *out, struct promql_result *r)
 static struct promql_expr *parse_plainly(struct sim *s, struct str query)
 {
     struct err err = { 0 };
-    struct promql_expr *e = promql_parse(arena_printf(&s->arena, "%.*s%*s", STR_ARG(query), PADDING, ""), FEATURES, &err);
+    struct promql_expr *e = promql_parse(
+        arena_printf(&s->arena, "%.*s%*s", STR_ARG(query), PADDING, ""), FEATURES, &err);
     must(e, &err);
     return e;
 }
 
 static void ask_plainly(struct sim *s, const struct promql_expr *e, int64_t t, struct answer *out)
 {
-    const struct promql_run run = { .storage = &s->plain, .start_ms = t, .end_ms = t, .lookback_ms = LOOKBACK, .features = FEATURES };
+    const struct promql_run run = { .storage = &s->plain,
+                                    .start_ms = t,
+                                    .end_ms = t,
+                                    .lookback_ms = LOOKBACK,
+                                    .features = FEATURES };
     struct promql_result *r;
     struct err err = { 0 };
     buf_reset(&out->text);
@@ -168,10 +182,12 @@ static void ask_plainly(struct sim *s, const struct promql_expr *e, int64_t t, s
 static void choose_selectors(struct sim *s)
 {
     for (size_t i = 0; i < SELECTORS; i++) {
-        s->selectors[i] = str_c(PICK(s, "x", "x", "y", "h", "x{instance=\"0\"}", "x{instance!=\"0\"}", "{__name__=\"x\"}",
-                                     "{__name__=~\"x|r1\",instance=\"1\"}", "r0", "r2", "r5", "ALERTS"));
-        s->places[i] = str_c(PICK(s, "", " offset 10s", " offset 25s", " offset 2m", " offset 3m", " offset -10s", " @ end()",
-                                  " @ 1000100", " @ 1000300 offset 1m"));
+        s->selectors[i] = str_c(PICK(
+            s, "x", "x", "y", "h", "x{instance=\"0\"}", "x{instance!=\"0\"}", "{__name__=\"x\"}",
+            "{__name__=~\"x|r1\",instance=\"1\"}", "r0", "r2", "r5", "ALERTS"));
+        s->places[i] =
+            str_c(PICK(s, "", " offset 10s", " offset 25s", " offset 2m", " offset 3m",
+                       " offset -10s", " @ end()", " @ 1000100", " @ 1000300 offset 1m"));
     }
 }
 
@@ -195,7 +211,9 @@ static void write_expr(struct sim *s, struct buf *b, int depth)
         write_place(s, b);
     } else if (kind == 2) {
         const bool extended = one_in(s, 8);
-        buf_c(b, extended ? "increase" : PICK(s, "rate", "sum_over_time", "count_over_time", "min_over_time", "last_over_time", "resets"));
+        buf_c(b, extended ? "increase"
+                          : PICK(s, "rate", "sum_over_time", "count_over_time", "min_over_time",
+                                 "last_over_time", "resets"));
         buf_c(b, "(");
         write_selector(s, b);
         buf_c(b, PICK(s, "[40s]", "[40s]", "[15s]", "[2m]"));
@@ -209,7 +227,9 @@ static void write_expr(struct sim *s, struct buf *b, int depth)
         write_place(s, b);
         buf_c(b, ")");
     } else if (kind == 4 || kind == 5) {
-        buf_printf(b, "%s(", PICK(s, "sum", "count", "max by (instance)", "avg without (job)", "timestamp", "histogram_count", "-", "absent", "info"));
+        buf_printf(b, "%s(",
+                   PICK(s, "sum", "count", "max by (instance)", "avg without (job)", "timestamp",
+                        "histogram_count", "-", "absent", "info"));
         write_expr(s, b, depth - 1);
         buf_c(b, ")");
     } else {
@@ -228,14 +248,21 @@ static struct rule_group *make_group(struct sim *s, int64_t query_offset_ms, boo
     for (size_t i = 0; i < RULES; i++) {
         struct buf b = { 0 };
         write_expr(s, &b, (int)(i + 1) % 3);
-        s->rules[i] = (struct rule_spec){ .is_alert = i == 3, .name = arena_printf(&s->arena, "r%zu", i), .expr = arena_str_take(&s->arena, &b) };
+        s->rules[i] = (struct rule_spec){ .is_alert = i == 3,
+                                          .name = arena_printf(&s->arena, "r%zu", i),
+                                          .expr = arena_str_take(&s->arena, &b) };
         s->queries[i] = parse_plainly(s, s->rules[i].expr);
         s->results[i] = parse_plainly(s, s->rules[i].name);
         if (verbose)
             printf("r%zu: %.*s\n", i, STR_ARG(s->rules[i].expr));
     }
-    const struct rule_group_spec spec = { .file = STR("f"), .name = STR("g"), .interval_ms = INTERVAL, .query_offset_ms = query_offset_ms,
-                                          .rules = s->rules, .rules_count = RULES, .features = FEATURES };
+    const struct rule_group_spec spec = { .file = STR("f"),
+                                          .name = STR("g"),
+                                          .interval_ms = INTERVAL,
+                                          .query_offset_ms = query_offset_ms,
+                                          .rules = s->rules,
+                                          .rules_count = RULES,
+                                          .features = FEATURES };
     struct rule_group *g = rule_group_new(&spec, &err);
     must(g, &err);
     return g;
@@ -243,7 +270,8 @@ static struct rule_group *make_group(struct sim *s, int64_t query_offset_ms, boo
 
 static void fail(struct sim *s, size_t rule, const char *claim)
 {
-    printf("FAIL %s: turn %lld, r%zu: %.*s\n", claim, (long long)((s->now - BEGIN) / INTERVAL), rule, STR_ARG(s->rules[rule].expr));
+    printf("FAIL %s: turn %lld, r%zu: %.*s\n", claim, (long long)((s->now - BEGIN) / INTERVAL),
+           rule, STR_ARG(s->rules[rule].expr));
     s->failed = true;
 }
 
@@ -270,7 +298,8 @@ static void compare(struct sim *s, int64_t t)
         if (str_eq(buf_view(&written.text), buf_view(&s->expected[i].text)))
             continue;
         fail(s, i, "same");
-        printf("the rule:\n%.*sthe plain way:\n%.*s", STR_ARG(buf_view(&written.text)), STR_ARG(buf_view(&s->expected[i].text)));
+        printf("the rule:\n%.*sthe plain way:\n%.*s", STR_ARG(buf_view(&written.text)),
+               STR_ARG(buf_view(&s->expected[i].text)));
     }
     buf_deinit(&written.text);
 }
@@ -298,7 +327,9 @@ static void put(struct sim *s, struct appender *a, size_t i, int64_t t, bool sta
     const struct labels ls = { x->labels, i / 3 == 3 ? 4 : 3 };
     const double v = (double)(t % (170 * SECOND) / 100 * (int64_t)(i + 1));
     double buckets[] = { v, 2 * v };
-    const struct float_histogram h = { .count = 3 * v, .sum = v, .positive = { &span, 1, buckets, 2 } };
+    const struct float_histogram h = { .count = 3 * v,
+                                       .sum = v,
+                                       .positive = { &span, 1, buckets, 2 } };
     if (!stale && (i / 3 == 2 || i == 5) && t / (13 * SECOND) % 7 >= (i == 5 ? 6 : i == 6 ? 2 : 0))
         (void)append_histogram(a, &x->ref, &ls, t, NULL, &h);
     else
@@ -326,7 +357,9 @@ static void scrape(struct sim *s, int64_t t, bool with_late)
 /* Never of what rules wrote: without its stale marker a result would be back. */
 static void delete_some(struct sim *s)
 {
-    struct matcher m = { .op = MATCH_EQ, .name = STR("__name__"), .value = s->series[below(s, SERIES)].labels[0].value };
+    struct matcher m = { .op = MATCH_EQ,
+                         .name = STR("__name__"),
+                         .value = s->series[below(s, SERIES)].labels[0].value };
     const int64_t from = s->now - below(s, BLOCK), to = from + below(s, s->now - from + 1);
     struct err err = { 0 };
     must(storage_delete(tsdb_storage(s->db), &(struct matchers){ &m, 1 }, 1, from, to, &err), &err);
@@ -334,16 +367,22 @@ static void delete_some(struct sim *s)
 
 static void run_turns(struct sim *s, bool verbose)
 {
-    const int64_t query_offset_ms = one_in(s, 3) ? 15 * SECOND : 0, phase = one_in(s, 2) ? 0 : 2 * below(s, 2000);
+    const int64_t query_offset_ms = one_in(s, 3) ? 15 * SECOND : 0,
+                  phase = one_in(s, 2) ? 0 : 2 * below(s, 2000);
     const bool with_late = one_in(s, 2), with_deletions = one_in(s, 4);
-    const struct rule_world w = { .storage = tsdb_storage(s->db), .query = { .lookback_ms = LOOKBACK, .features = FEATURES },
-                                  .arg = s, .report = on_report };
+    const struct rule_world w = { .storage = tsdb_storage(s->db),
+                                  .query = { .lookback_ms = LOOKBACK, .features = FEATURES },
+                                  .arg = s,
+                                  .report = on_report };
     struct rule_group *g = make_group(s, query_offset_ms, verbose);
-    for (s->now = BEGIN + phase; s->now < BEGIN + TURNS * INTERVAL && !s->failed; s->now += INTERVAL) {
+    for (s->now = BEGIN + phase; s->now < BEGIN + TURNS * INTERVAL && !s->failed;
+         s->now += INTERVAL) {
         if (one_in(s, 4))
             scrape(s, s->now - INTERVAL / 2, with_late);
         scrape(s, s->now - (one_in(s, 3) ? 2 * below(s, 1000) : 0), with_late);
-        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
+        rule_group_evaluate(
+            g, &w,
+            &(struct rule_turn){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
         compare(s, s->now - query_offset_ms);
         if (with_deletions && one_in(s, 15))
             delete_some(s);
@@ -357,8 +396,13 @@ static bool simulate(uint64_t seed, bool verbose)
 {
     struct sim s = { .plain = { &(const struct storage_ops){ .querier = plain_querier } } };
     struct memfs *m = memfs_new();
-    const struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("data"), .block_ms = BLOCK, .block_max_ms = 3 * BLOCK,
-                                    .out_of_order_ms = BLOCK, .out_of_order_chunk = 4, .seed = seed };
+    const struct tsdb_options o = { .fs = memfs_fs(m),
+                                    .dir = STR("data"),
+                                    .block_ms = BLOCK,
+                                    .block_max_ms = 3 * BLOCK,
+                                    .out_of_order_ms = BLOCK,
+                                    .out_of_order_chunk = 4,
+                                    .seed = seed };
     struct err err = { 0 };
     rng_seed(&s.rng, seed);
     arena_init(&s.arena, ARENA_NO_LIMIT);

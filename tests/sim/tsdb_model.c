@@ -28,7 +28,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SERIES = 14, HISTOGRAMS_FROM = 11, BATCH_MAX = 40, VALUES_MAX = 8, VIEWS_MAX = 3, SAMPLES_MAX = 20000 };
+enum {
+    SERIES = 14,
+    HISTOGRAMS_FROM = 11,
+    BATCH_MAX = 40,
+    VALUES_MAX = 8,
+    VIEWS_MAX = 3,
+    SAMPLES_MAX = 20000
+};
 #define MINUTE_MS INT64_C(60000)
 #define BLOCK     (20 * MINUTE_MS)
 #define WINDOW    (15 * MINUTE_MS)
@@ -41,18 +48,19 @@ struct point {
     int64_t t;
     double values[VALUES_MAX]; /* any of them may be given */
     size_t values_n;
-    bool more;  /* than are kept here: anything may be given */
-    bool must;  /* it has to be there */
-    bool gone;  /* deleted: it must not be there, unless `may` */
+    bool more; /* than are kept here: anything may be given */
+    bool must; /* it has to be there */
+    bool gone; /* deleted: it must not be there, unless `may` */
     bool may;
-    bool late;  /* came out of order: no part of a querier's cut */
+    bool late; /* came out of order: no part of a querier's cut */
 };
 struct model_series {
     struct point *v; /* by time */
     size_t n, capacity;
     bool has_last;
-    int64_t last;     /* newest in order */
-    bool surely_open; /* it has an open chunk: nothing that could take it away happened since the last append */
+    int64_t last; /* newest in order */
+    bool
+        surely_open; /* it has an open chunk: nothing that could take it away happened since the last append */
     int64_t deleted_to; /* out-of-order samples at or before it may vanish under a tombstone */
 };
 struct view { /* an open querier and the model of its moment */
@@ -70,7 +78,8 @@ struct sim {
     struct label labels[SERIES][3];
     series_ref refs[SERIES];
     int64_t now;
-    int64_t settled; /* the head may begin as late as this: it did so when it was last opened or maintained */
+    int64_t
+        settled; /* the head may begin as late as this: it did so when it was last opened or maintained */
     bool ooo;
     struct view views[VIEWS_MAX];
     uint64_t power_cuts, kills, checks;
@@ -202,7 +211,8 @@ static void close_views(struct sim *s)
 
 /* ---- comparing ---- */
 
-static void compare_point(struct sim *s, size_t k, const struct model_series *m, int64_t t, double v, bool after_cut)
+static void compare_point(struct sim *s, size_t k, const struct model_series *m, int64_t t,
+                          double v, bool after_cut)
 {
     const struct point *p = NULL;
     size_t at = place(m, t);
@@ -214,14 +224,15 @@ static void compare_point(struct sim *s, size_t k, const struct model_series *m,
     for (size_t i = 0; i < p->values_n; i++)
         known |= f64_bits(p->values[i]) == f64_bits(v);
     if (!known)
-        fail(s, "series %zu at %lld is %g (%016llx), want %g", k, (long long)t, v, (unsigned long long)f64_bits(v), p->values[0]);
+        fail(s, "series %zu at %lld is %g (%016llx), want %g", k, (long long)t, v,
+             (unsigned long long)f64_bits(v), p->values[0]);
     if (p->gone && !p->may && !after_cut)
         fail(s, "series %zu has a sample at %lld that was deleted", k, (long long)t);
 }
 
 /* All of c, which was read from [mint, maxt], against the model. After a power cut less may be there, and what was deleted. */
-static void compare_series(struct sim *s, size_t k, const struct model_series *m, const struct columns *c, int64_t mint,
-                           int64_t maxt, bool after_cut)
+static void compare_series(struct sim *s, size_t k, const struct model_series *m,
+                           const struct columns *c, int64_t mint, int64_t maxt, bool after_cut)
 {
     size_t i = 0, j = 0, at = place(m, mint > horizon(s) ? mint : horizon(s));
     while (i < c->n || j < c->hn) {
@@ -240,7 +251,8 @@ static void compare_series(struct sim *s, size_t k, const struct model_series *m
         compare_point(s, k, m, t, v, after_cut);
         for (; at < m->n && m->v[at].t < t; at++) {
             if (m->v[at].must && !after_cut)
-                fail(s, "series %zu misses its sample at %lld%s", k, (long long)m->v[at].t, m->v[at].late ? " (late)" : "");
+                fail(s, "series %zu misses its sample at %lld%s", k, (long long)m->v[at].t,
+                     m->v[at].late ? " (late)" : "");
         }
         at += at < m->n && m->v[at].t == t;
         i += is_float;
@@ -248,7 +260,8 @@ static void compare_series(struct sim *s, size_t k, const struct model_series *m
     }
     for (; at < m->n && m->v[at].t <= maxt; at++) {
         if (m->v[at].must && !after_cut)
-            fail(s, "series %zu misses its sample at %lld%s (of %zu read)", k, (long long)m->v[at].t, m->v[at].late ? " (late)" : "", c->n + c->hn);
+            fail(s, "series %zu misses its sample at %lld%s (of %zu read)", k,
+                 (long long)m->v[at].t, m->v[at].late ? " (late)" : "", c->n + c->hn);
     }
 }
 
@@ -262,7 +275,8 @@ static size_t series_number(struct sim *s, struct labels ls)
     return 0;
 }
 
-static void compare_all(struct sim *s, struct querier *q, const struct model_series *models, bool after_cut)
+static void compare_all(struct sim *s, struct querier *q, const struct model_series *models,
+                        bool after_cut)
 {
     struct err err = { 0 };
     struct matchers none = { 0 };
@@ -329,7 +343,8 @@ static void rebase(struct sim *s)
         m->has_last = m->n > 0;
     }
     arena_init(&a, ARENA_NO_LIMIT);
-    if (!storage_querier(tsdb_storage(s->db), &a, INT64_MIN, INT64_MAX, &q, &err) || !querier_select(q, &none, NULL, &set, &err))
+    if (!storage_querier(tsdb_storage(s->db), &a, INT64_MIN, INT64_MAX, &q, &err) ||
+        !querier_select(q, &none, NULL, &set, &err))
         fail(s, "querier: %s", err.text);
     while (series_set_next(set, &x, &err) && x) {
         size_t k = series_number(s, x->labels);
@@ -366,10 +381,18 @@ static enum append_status give(struct sim *s, struct appender *a, const struct g
     double count = g->v;
     struct histogram_span span = { .offset = (int32_t)rng_below(&s->rng, 3), .length = 1 };
     if (g->k == SERIES - 1) {
-        struct float_histogram fh = { .schema = 1, .zero_threshold = 0.25, .count = g->v, .sum = g->v, .positive = { &span, 1, &count, 1 } };
+        struct float_histogram fh = { .schema = 1,
+                                      .zero_threshold = 0.25,
+                                      .count = g->v,
+                                      .sum = g->v,
+                                      .positive = { &span, 1, &count, 1 } };
         return append_histogram(a, &s->refs[g->k], &ls, g->t, NULL, &fh);
     }
-    struct int_histogram h = { .schema = 1, .zero_threshold = 0.25, .count = (uint64_t)delta, .sum = g->v, .positive = { &span, 1, &delta, 1 } };
+    struct int_histogram h = { .schema = 1,
+                               .zero_threshold = 0.25,
+                               .count = (uint64_t)delta,
+                               .sum = g->v,
+                               .positive = { &span, 1, &delta, 1 } };
     return append_histogram(a, &s->refs[g->k], &ls, g->t, &h, NULL);
 }
 
@@ -423,7 +446,8 @@ static double random_value(struct sim *s, size_t k)
         return stale_nan();
     if (k >= HISTOGRAMS_FROM)
         return (double)(1 + rng_below(&s->rng, 1000));
-    return rng_below(&s->rng, 2) ? (double)rng_below(&s->rng, 100) : f64_from_bits(rng_u64(&s->rng) & ~(UINT64_C(1) << 62));
+    return rng_below(&s->rng, 2) ? (double)rng_below(&s->rng, 100)
+                                 : f64_from_bits(rng_u64(&s->rng) & ~(UINT64_C(1) << 62));
 }
 
 static void op_append(struct sim *s, bool may_fail)
@@ -467,7 +491,8 @@ static void op_append(struct sim *s, bool may_fail)
 
 static void op_query(struct sim *s)
 {
-    int64_t mint = s->now - (int64_t)rng_below(&s->rng, 6 * BLOCK), span = (int64_t)rng_below(&s->rng, 6 * BLOCK);
+    int64_t mint = s->now - (int64_t)rng_below(&s->rng, 6 * BLOCK),
+            span = (int64_t)rng_below(&s->rng, 6 * BLOCK);
     check_range(s, mint, mint + span, false);
 }
 
@@ -484,7 +509,8 @@ static void op_select_one(struct sim *s)
     struct columns c = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
     if (!matcher_init(&v[0], MATCH_EQ, STR("__name__"), s->labels[k][0].value, &err) ||
-        !matcher_init(&v[1], rng_below(&s->rng, 2) ? MATCH_EQ : MATCH_RE, STR("i"), s->labels[k][1].value, &err) ||
+        !matcher_init(&v[1], rng_below(&s->rng, 2) ? MATCH_EQ : MATCH_RE, STR("i"),
+                      s->labels[k][1].value, &err) ||
         !storage_querier(tsdb_storage(s->db), &a, INT64_MIN, INT64_MAX, &q, &err) ||
         !querier_select(q, &ms, NULL, &set, &err) || !series_set_next(set, &x, &err))
         fail(s, "select: %s", err.text);
@@ -504,7 +530,8 @@ static void op_open_view(struct sim *s)
     struct err err = { 0 };
     if (v->open)
         return;
-    int64_t mint = rng_below(&s->rng, 2) ? INT64_MIN : s->now - (int64_t)rng_below(&s->rng, 4 * BLOCK);
+    int64_t mint =
+        rng_below(&s->rng, 2) ? INT64_MIN : s->now - (int64_t)rng_below(&s->rng, 4 * BLOCK);
     arena_init(&v->arena, ARENA_NO_LIMIT);
     if (!storage_querier(tsdb_storage(s->db), &v->arena, mint, INT64_MAX, &v->q, &err))
         fail(s, "querier: %s", err.text);
@@ -524,7 +551,8 @@ static void op_check_view(struct sim *s)
         struct model_series *then = &v->then[k], *now = &s->series[k];
         for (size_t i = 0; i < now->n; i++) {
             struct point *p = point_at(then, now->v[i].t, false);
-            if (!p && (!then->has_last || now->v[i].t > then->last) && !now->v[i].may && !now->v[i].late)
+            if (!p && (!then->has_last || now->v[i].t > then->last) && !now->v[i].may &&
+                !now->v[i].late)
                 continue; /* in order and later: it must not show */
             if (!p)
                 p = point_at(then, now->v[i].t, true);
@@ -551,8 +579,10 @@ static void op_delete(struct sim *s)
     struct matcher v;
     struct matchers ms = { &v, 1 };
     size_t k = rng_below(&s->rng, SERIES);
-    int64_t mint = s->now - (int64_t)rng_below(&s->rng, 5 * BLOCK), maxt = mint + (int64_t)rng_below(&s->rng, BLOCK);
-    if (!matcher_init(&v, MATCH_EQ, STR("i"), s->labels[k][1].value, &err) || (!storage_delete(tsdb_storage(s->db), &ms, 1, mint, maxt, &err) && !stopped(s)))
+    int64_t mint = s->now - (int64_t)rng_below(&s->rng, 5 * BLOCK),
+            maxt = mint + (int64_t)rng_below(&s->rng, BLOCK);
+    if (!matcher_init(&v, MATCH_EQ, STR("i"), s->labels[k][1].value, &err) ||
+        (!storage_delete(tsdb_storage(s->db), &ms, 1, mint, maxt, &err) && !stopped(s)))
         fail(s, "delete: %s", err.text);
     matcher_deinit(&v);
     for (size_t i = 0; i < SERIES; i++) {
@@ -648,7 +678,8 @@ static void op_power_cut(struct sim *s)
 /* The disk is full for a while: samples stay readable, and are on disk when there is room again. */
 static void op_full_disk(struct sim *s)
 {
-    struct memfs_faults full = { .capacity_bytes = memfs_bytes(s->m) + 1 + rng_below(&s->rng, 3000) };
+    struct memfs_faults full = { .capacity_bytes =
+                                     memfs_bytes(s->m) + 1 + rng_below(&s->rng, 3000) };
     memfs_set_faults(s->m, &full);
     for (int i = 0; i < 12; i++)
         op_append(s, false);
@@ -716,15 +747,25 @@ struct operation {
     void (*run)(struct sim *s);
 };
 static const struct operation operations[] = {
-    { 120, "append", op_append_well }, { 20, "query", op_query },         { 10, "select", op_select_one },
-    { 10, "open view", op_open_view }, { 10, "check view", op_check_view }, { 14, "maintain", op_maintain },
-    { 4, "delete", op_delete },        { 2, "clean", op_clean },          { 2, "restart", op_restart },
-    { 3, "kill", op_kill },            { 2, "power cut", op_power_cut },  { 2, "full disk", op_full_disk },
-    { 1, "gap", op_gap },              { 3, "damage", op_damage },
+    { 120, "append", op_append_well },
+    { 20, "query", op_query },
+    { 10, "select", op_select_one },
+    { 10, "open view", op_open_view },
+    { 10, "check view", op_check_view },
+    { 14, "maintain", op_maintain },
+    { 4, "delete", op_delete },
+    { 2, "clean", op_clean },
+    { 2, "restart", op_restart },
+    { 3, "kill", op_kill },
+    { 2, "power cut", op_power_cut },
+    { 2, "full disk", op_full_disk },
+    { 1, "gap", op_gap },
+    { 3, "damage", op_damage },
 };
 static const struct operation cut_operations[] = {
-    { 60, "append", op_append_well }, { 12, "gap", op_gap },       { 20, "maintain", op_maintain }, { 5, "delete", op_delete },
-    { 3, "clean", op_clean },         { 4, "restart", op_restart }, { 5, "open view", op_open_view },
+    { 60, "append", op_append_well }, { 12, "gap", op_gap },    { 20, "maintain", op_maintain },
+    { 5, "delete", op_delete },       { 3, "clean", op_clean }, { 4, "restart", op_restart },
+    { 5, "open view", op_open_view },
 };
 
 static void step(struct sim *s, const struct operation *of, size_t n)
@@ -737,7 +778,8 @@ static void step(struct sim *s, const struct operation *of, size_t n)
     for (size_t i = 0; i < n; i++) {
         if (pick < of[i].weight) {
             if (trace)
-                printf("%llu %s now=%lld\n", (unsigned long long)s->op, of[i].name, (long long)s->now);
+                printf("%llu %s now=%lld\n", (unsigned long long)s->op, of[i].name,
+                       (long long)s->now);
             of[i].run(s);
             return;
         }
@@ -836,7 +878,8 @@ static uint64_t number_after(int argc, char **argv, const char *flag, uint64_t f
 
 int main(int argc, char **argv)
 {
-    uint64_t seeds = number_after(argc, argv, "--seeds", 30), first = number_after(argc, argv, "--seed", 0);
+    uint64_t seeds = number_after(argc, argv, "--seeds", 30),
+             first = number_after(argc, argv, "--seed", 0);
     uint64_t ops = number_after(argc, argv, "--ops", 600);
     bool cuts = false;
     int null = open("/dev/null", O_WRONLY | O_CLOEXEC);

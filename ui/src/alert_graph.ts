@@ -5,29 +5,59 @@ import { draw } from "./chart";
 import { now } from "./time";
 import type { QueryResult, Series } from "./types";
 
-const MINUTE = 60_000, SERIES_MAX = 20;
+const MINUTE = 60_000,
+  SERIES_MAX = 20;
 
 /* `disk_used > 0.9` is `disk_used` and 0.9. What joins comparisons is left as it is. */
 export function withoutThreshold(expr: string): { expr: string; limit: number | null } {
-  const found = /^([\s\S]*[^=!<>\s])\s*(?:==|!=|<=|>=|<|>)\s*(-?[\d.]+(?:e[+-]?\d+)?)\s*$/i.exec(expr);
-  const open = found ? [...found[1].replace(/"(?:[^"\\]|\\.)*"/g, "")].reduce((n, c) => n + (c === "(" ? 1 : c === ")" ? -1 : 0), 0) : 1;
-  if (!found || open !== 0 || /\b(and|or|unless|bool)\b/i.test(found[1])) return { expr, limit: null };
+  const found = /^([\s\S]*[^=!<>\s])\s*(?:==|!=|<=|>=|<|>)\s*(-?[\d.]+(?:e[+-]?\d+)?)\s*$/i.exec(
+    expr,
+  );
+  const open = found
+    ? [...found[1].replace(/"(?:[^"\\]|\\.)*"/g, "")].reduce(
+        (n, c) => n + (c === "(" ? 1 : c === ")" ? -1 : 0),
+        0,
+      )
+    : 1;
+  if (!found || open !== 0 || /\b(and|or|unless|bool)\b/i.test(found[1]))
+    return { expr, limit: null };
   return { expr: found[1], limit: Number(found[2]) };
 }
 
-export async function drawExpression(host: HTMLElement, expression: string, fired: number, signal: AbortSignal): Promise<{ destroy: () => void } | undefined> {
+export async function drawExpression(
+  host: HTMLElement,
+  expression: string,
+  fired: number,
+  signal: AbortSignal,
+): Promise<{ destroy: () => void } | undefined> {
   const { expr, limit } = withoutThreshold(expression);
   const to = now();
   const from = Math.max(Math.min(fired - 30 * MINUTE, to - 60 * MINUTE), to - 7 * 24 * 60 * MINUTE);
   const step = Math.max(1, Math.round((to - from) / 1000 / 250));
   try {
     const ask = async (query: string) =>
-      (await post1<QueryResult>("query_range", { query, start: String(from / 1000), end: String(to / 1000), step: String(step) }, signal)).data.result as Series[];
+      (
+        await post1<QueryResult>(
+          "query_range",
+          { query, start: String(from / 1000), end: String(to / 1000), step: String(step) },
+          signal,
+        )
+      ).data.result as Series[];
     const [all, beyond] = await Promise.all([ask(expr), limit === null ? [] : ask(expression)]);
-    const culprits = new Set(beyond.map((s) => JSON.stringify(s.metric))), blame = (s: Series) => Number(culprits.has(JSON.stringify(s.metric)));
+    const culprits = new Set(beyond.map((s) => JSON.stringify(s.metric))),
+      blame = (s: Series) => Number(culprits.has(JSON.stringify(s.metric)));
     const series = all.sort((a, b) => blame(b) - blame(a)).slice(0, SERIES_MAX);
     const held = new Set(beyond.flatMap((s) => s.values?.map(([at]) => at) ?? []));
-    if (series.length) return draw(host, { series, mode: "lines", from, to, step, marks: { at: fired, limit, held }, height: 180 });
+    if (series.length)
+      return draw(host, {
+        series,
+        mode: "lines",
+        from,
+        to,
+        step,
+        marks: { at: fired, limit, held },
+        height: 180,
+      });
   } catch {
     /* the sender's store is not this one: there is nothing to draw */
   }

@@ -3,7 +3,10 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { now, setClock } from "./time";
 
 export class ApiError extends Error {
-  constructor(readonly status: number, text: string) {
+  constructor(
+    readonly status: number,
+    text: string,
+  ) {
     super(text);
   }
 }
@@ -34,12 +37,22 @@ async function read(answer: Response): Promise<unknown> {
   try {
     body = JSON.parse(text);
   } catch {
-    if (answer.ok && text) throw new ApiError(401, "something else answered in place of the server: reload the page to log in again");
+    if (answer.ok && text)
+      throw new ApiError(
+        401,
+        "something else answered in place of the server: reload the page to log in again",
+      );
   }
   if (answer.ok) return body;
   const o = (typeof body === "object" && body) as { error?: string; message?: string } | false;
   const words = o ? (o.error ?? o.message ?? text) : typeof body === "string" ? body : text;
-  throw new ApiError(answer.status, words.replace(/<[^>]*>/g, " ").trim().slice(0, 500) || answer.statusText);
+  throw new ApiError(
+    answer.status,
+    words
+      .replace(/<[^>]*>/g, " ")
+      .trim()
+      .slice(0, 500) || answer.statusText,
+  );
 }
 
 /* The last answers that had an ETag, oldest first. The API forbids the browser to keep them. */
@@ -48,28 +61,59 @@ const TAGGED_MAX = 12;
 
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   const old = tagged.get(path);
-  const answer = await ask(path, { signal, headers: { Accept: "application/json", ...(old && { "If-None-Match": old.tag }) } });
-  const body = old && answer.status === 304 ? old.body : await read(answer), tag = answer.headers.get("ETag");
+  const answer = await ask(path, {
+    signal,
+    headers: { Accept: "application/json", ...(old && { "If-None-Match": old.tag }) },
+  });
+  const body = old && answer.status === 304 ? old.body : await read(answer),
+    tag = answer.headers.get("ETag");
   tagged.delete(path);
   if (tag) tagged.set(path, { tag, body });
   if (tagged.size > TAGGED_MAX) tagged.delete(tagged.keys().next().value!);
   return body as T;
 }
 
-export const isStarting = async (signal: AbortSignal) => (await ask("-/ready", { signal })).status === 503;
+export const isStarting = async (signal: AbortSignal) =>
+  (await ask("-/ready", { signal })).status === 503;
 
 /* Prometheus's envelope: data, and what it warns about. */
-export interface Answer<T> { data: T; warnings?: string[]; infos?: string[] }
+export interface Answer<T> {
+  data: T;
+  warnings?: string[];
+  infos?: string[];
+}
 export function get1<T>(path: string, signal?: AbortSignal): Promise<Answer<T>> {
   return get<Answer<T>>("api/v1/" + path, signal);
 }
-export async function post1<T>(path: string, params: Record<string, string>, signal?: AbortSignal): Promise<Answer<T>> {
-  return (await read(await ask("api/v1/" + path, { method: "POST", body: new URLSearchParams(params), signal }, true)).finally(() => signal?.throwIfAborted())) as Answer<T>;
+export async function post1<T>(
+  path: string,
+  params: Record<string, string>,
+  signal?: AbortSignal,
+): Promise<Answer<T>> {
+  return (await read(
+    await ask(
+      "api/v1/" + path,
+      { method: "POST", body: new URLSearchParams(params), signal },
+      true,
+    ),
+  ).finally(() => signal?.throwIfAborted())) as Answer<T>;
 }
 
-export async function send<T>(method: "POST" | "DELETE", path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
+export async function send<T>(
+  method: "POST" | "DELETE",
+  path: string,
+  body?: unknown,
+  signal?: AbortSignal,
+): Promise<T> {
   const headers = body === undefined ? undefined : { "Content-Type": "application/json" };
-  return (await read(await ask(path, { method, headers, signal, body: body === undefined ? undefined : JSON.stringify(body) }))) as T;
+  return (await read(
+    await ask(path, {
+      method,
+      headers,
+      signal,
+      body: body === undefined ? undefined : JSON.stringify(body),
+    }),
+  )) as T;
 }
 
 export interface Live<T> {
@@ -83,8 +127,16 @@ const REFRESH_MS = 10_000;
 
 /* Loads, and loads again every ten seconds while somebody can see it, and at once when `mark` changes or the tab is back. What was
  * shown stays until the answer is there, and when a refresh fails. */
-export function useLive<T>(load: ((signal: AbortSignal) => Promise<T>) | null, key: string, every = REFRESH_MS, mark = ""): Live<T> {
-  const [state, set] = useState<{ key: string; data?: T; error?: Error; at: number }>({ key, at: 0 });
+export function useLive<T>(
+  load: ((signal: AbortSignal) => Promise<T>) | null,
+  key: string,
+  every = REFRESH_MS,
+  mark = "",
+): Live<T> {
+  const [state, set] = useState<{ key: string; data?: T; error?: Error; at: number }>({
+    key,
+    at: 0,
+  });
   const [turn, next] = useState(0);
   const loader = useRef(load);
   loader.current = load;
@@ -98,12 +150,16 @@ export function useLive<T>(load: ((signal: AbortSignal) => Promise<T>) | null, k
         const data = await loader.current!(abort.signal);
         if (!abort.signal.aborted) set({ key, data, at: now() });
       } catch (e) {
-        if (!abort.signal.aborted) set((s) => ({ ...(s.key === key ? s : { key, at: 0 }), error: e as Error }));
+        if (!abort.signal.aborted)
+          set((s) => ({ ...(s.key === key ? s : { key, at: 0 }), error: e as Error }));
       }
       if (every && !abort.signal.aborted) timer = window.setTimeout(wait, every);
     };
     const wait = () => {
-      const busy = document.hidden || !!document.getSelection()?.toString() || !!document.querySelector("dialog[open], nav.open");
+      const busy =
+        document.hidden ||
+        !!document.getSelection()?.toString() ||
+        !!document.querySelector("dialog[open], nav.open");
       if (busy) timer = window.setTimeout(wait, 1000);
       else void ask();
     };
@@ -121,24 +177,41 @@ export function useLive<T>(load: ((signal: AbortSignal) => Promise<T>) | null, k
     };
   }, [key, turn, every, mark]);
   const mine = state.key === key;
-  return { data: mine ? state.data : undefined, error: mine ? state.error : undefined, at: state.at, again: () => next((n) => n + 1) };
+  return {
+    data: mine ? state.data : undefined,
+    error: mine ? state.error : undefined,
+    at: state.at,
+    again: () => next((n) => n + 1),
+  };
 }
 
 /* The same of one address below api/v2/tocsin/. */
 export const useOwn = <T>(path: string | null, every?: number, mark?: string) =>
-  useLive(path ? (signal) => get<T>("api/v2/tocsin/" + path, signal) : null, path ?? "", every, mark);
+  useLive(
+    path ? (signal) => get<T>("api/v2/tocsin/" + path, signal) : null,
+    path ?? "",
+    every,
+    mark,
+  );
 
 /* A change: one at a time, however often the button is hit, and its error kept for showing. */
-export function useChange(done: () => void = () => undefined): [(work: () => Promise<unknown>) => void, string] {
+export function useChange(
+  done: () => void = () => undefined,
+): [(work: () => Promise<unknown>) => void, string] {
   const [error, fail] = useState("");
   const busy = useRef(false);
   const change = (work: () => Promise<unknown>) => {
     if (busy.current) return;
     busy.current = true;
-    work().then(() => fail(""), (e: Error) => fail(e.message)).finally(() => {
-      busy.current = false;
-      done();
-    });
+    work()
+      .then(
+        () => fail(""),
+        (e: Error) => fail(e.message),
+      )
+      .finally(() => {
+        busy.current = false;
+        done();
+      });
   };
   return [change, error];
 }

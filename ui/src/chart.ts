@@ -4,11 +4,25 @@ import { drawHeat, heatOf } from "./heat";
 import { clock, shifted } from "./time";
 import type { Exemplar, Series } from "./types";
 
-const COLOURS = ["#4c8dd6", "#d6844c", "#4caf7a", "#c75b7a", "#8e6cc9", "#b59a2d", "#3aa6a6", "#a0624a", "#7a8b99", "#c94cc0"];
-const css = (name: string) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
+const COLOURS = [
+  "#4c8dd6",
+  "#d6844c",
+  "#4caf7a",
+  "#c75b7a",
+  "#8e6cc9",
+  "#b59a2d",
+  "#3aa6a6",
+  "#a0624a",
+  "#7a8b99",
+  "#c94cc0",
+];
+const css = (name: string) =>
+  getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 const nameOf = (m: Record<string, string>) => {
   const { __name__: name = "", ...rest } = m;
-  const labels = Object.entries(rest).map(([n, v]) => `${n}="${v}"`).join(", ");
+  const labels = Object.entries(rest)
+    .map(([n, v]) => `${n}="${v}"`)
+    .join(", ");
   return name + (labels ? `{${labels}}` : name ? "" : "{}");
 };
 
@@ -30,20 +44,32 @@ function drawExemplars(u: uPlot, exemplars: Exemplar[]): void {
   u.ctx.save();
   u.ctx.fillStyle = css("--critical");
   for (const e of exemplars) {
-    const x = u.valToPos(e.timestamp, "x", true), y = u.valToPos(Number(e.value), "y", true);
+    const x = u.valToPos(e.timestamp, "x", true),
+      y = u.valToPos(Number(e.value), "y", true);
     const inside = x >= u.bbox.left && x <= u.bbox.left + u.bbox.width;
     if (!inside) continue;
     const shown = Math.max(u.bbox.top, Math.min(u.bbox.top + u.bbox.height, y));
     u.ctx.beginPath();
-    for (const [dx, dy] of [[0, -size], [size, 0], [0, size], [-size, 0]]) u.ctx.lineTo(x + dx, shown + dy);
+    for (const [dx, dy] of [
+      [0, -size],
+      [size, 0],
+      [0, size],
+      [-size, 0],
+    ])
+      u.ctx.lineTo(x + dx, shown + dy);
     u.ctx.fill();
   }
   u.ctx.restore();
 }
 
-function drawMarks(u: uPlot, { at, limit, held }: NonNullable<Drawing["marks"]>, step: number): void {
+function drawMarks(
+  u: uPlot,
+  { at, limit, held }: NonNullable<Drawing["marks"]>,
+  step: number,
+): void {
   const { left, top, width, height } = u.bbox;
-  const x = u.valToPos(at / 1000, "x", true), y = limit === null ? -1 : u.valToPos(limit, "y", true);
+  const x = u.valToPos(at / 1000, "x", true),
+    y = limit === null ? -1 : u.valToPos(limit, "y", true);
   u.ctx.save();
   u.ctx.fillStyle = css("--critical") + "20";
   for (const t of held) {
@@ -54,20 +80,26 @@ function drawMarks(u: uPlot, { at, limit, held }: NonNullable<Drawing["marks"]>,
   u.ctx.lineWidth = devicePixelRatio;
   u.ctx.setLineDash([4 * devicePixelRatio, 4 * devicePixelRatio]);
   u.ctx.beginPath();
-  if (x >= left && x <= left + width) u.ctx.moveTo(x, top), u.ctx.lineTo(x, top + height);
-  if (y >= top && y <= top + height) u.ctx.moveTo(left, y), u.ctx.lineTo(left + width, y);
+  if (x >= left && x <= left + width) (u.ctx.moveTo(x, top), u.ctx.lineTo(x, top + height));
+  if (y >= top && y <= top + height) (u.ctx.moveTo(left, y), u.ctx.lineTo(left + width, y));
   u.ctx.stroke();
   u.ctx.restore();
 }
 
 function rangeOf(d: Drawing, min: number, max: number): uPlot.Range.MinMax {
   if (!min && !max && !d.marks?.limit) return [Math.min(0, d.least ?? -1), 1];
-  const [low, high] = uPlot.rangeNum(Math.min(min, d.marks?.limit ?? d.least ?? min), Math.max(max, d.marks?.limit ?? max), 0.1, true);
+  const [low, high] = uPlot.rangeNum(
+    Math.min(min, d.marks?.limit ?? d.least ?? min),
+    Math.max(max, d.marks?.limit ?? max),
+    0.1,
+    true,
+  );
   return [d.least != null && d.least <= min ? d.least : low, high];
 }
 
 /* They make no line. */
-const loneSamples = (row: (number | null)[]) => row.flatMap((v, k) => (v !== null && row[k - 1] == null && row[k + 1] == null ? k : []));
+const loneSamples = (row: (number | null)[]) =>
+  row.flatMap((v, k) => (v !== null && row[k - 1] == null && row[k + 1] == null ? k : []));
 
 /* 1.5G: bytes would not fit beside the axis otherwise. */
 function short(n: number | null, digits: number): string {
@@ -77,7 +109,8 @@ function short(n: number | null, digits: number): string {
 }
 
 export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
-  const start = d.from / 1000, count = Math.floor((d.to - d.from) / 1000 / d.step) + 1;
+  const start = d.from / 1000,
+    count = Math.floor((d.to - d.from) / 1000 / d.step) + 1;
   const times = Array.from({ length: count }, (_, i) => start + i * d.step);
   const first = d.series[0]?.values?.[0]?.[0] ?? d.series[0]?.histograms?.[0]?.[0] ?? start;
   const shift = first - start - Math.round((first - start) / d.step) * d.step;
@@ -91,45 +124,109 @@ export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
     s.values?.forEach(([t, v]) => put(t, Number(v)));
     return row;
   });
-  const stacked = d.mode === "stacked", drawn = [...rows];
-  for (let i = 1; stacked && i < rows.length; i++) drawn[i] = rows[i].map((v, k) => (v === null ? drawn[i - 1][k] : v + (drawn[i - 1][k] ?? 0)));
+  const stacked = d.mode === "stacked",
+    drawn = [...rows];
+  for (let i = 1; stacked && i < rows.length; i++)
+    drawn[i] = rows[i].map((v, k) => (v === null ? drawn[i - 1][k] : v + (drawn[i - 1][k] ?? 0)));
   const heat = heatOf(d.series, d.mode === "heatmap");
   const line = { stroke: () => css("--line"), width: 1 };
   const axis = { stroke: () => css("--dim"), grid: line, ticks: line };
-  const plot = new uPlot({
-    width: host.clientWidth || 600,
-    height: d.height ?? Math.max(220, Math.min(420, innerHeight / 2)),
-    cursor: { drag: { x: true, y: false, setScale: false }, sync: { key: "panels", filters: { pub: (type) => type === "mousemove" || type === "mouseleave" } } },
-    scales: {
-      x: { range: [start, d.to / 1000] },
-      y: heat ? { distr: 3, range: [heat.low, heat.high] } : { range: (_u, min, max) => rangeOf(d, min, max) },
+  const plot = new uPlot(
+    {
+      width: host.clientWidth || 600,
+      height: d.height ?? Math.max(220, Math.min(420, innerHeight / 2)),
+      cursor: {
+        drag: { x: true, y: false, setScale: false },
+        sync: {
+          key: "panels",
+          filters: { pub: (type) => type === "mousemove" || type === "mouseleave" },
+        },
+      },
+      scales: {
+        x: { range: [start, d.to / 1000] },
+        y: heat
+          ? { distr: 3, range: [heat.low, heat.high] }
+          : { range: (_u, min, max) => rangeOf(d, min, max) },
+      },
+      axes: [
+        {
+          ...axis,
+          space: 80,
+          values: (_u, ticks) =>
+            ticks.map((t) => {
+              const at = shifted(new Date(t * 1000));
+              const two = (n: number) => String(n).padStart(2, "0");
+              const day =
+                d.to - d.from > 2 * 86400e3 || (at.getUTCHours() === 0 && at.getUTCMinutes() === 0);
+              return (
+                (day ? `${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())} ` : "") +
+                `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}` +
+                (ticks[1] - ticks[0] < 60 ? ":" + two(at.getUTCSeconds()) : "")
+              );
+            }),
+        },
+        {
+          ...axis,
+          size: (_u, texts) => 24 + 8 * Math.max(3, ...(texts ?? []).map((t) => t.length)),
+          values: (_u, ticks) => ticks.map((n) => short(n, heat ? 3 : 10)),
+        },
+      ],
+      series: [
+        { value: (_u, t) => (t ? clock(t * 1000, true) : clock(times[count - 1] * 1000, true)) },
+        ...lines.map((s, i) => ({
+          label: nameOf(s.metric),
+          stroke: COLOURS[i % COLOURS.length],
+          width: 1.5,
+          spanGaps: false,
+          value: (_u: uPlot, _v: number, _s: number, k: number | null) =>
+            rows[i][k ?? count - 1] ?? "–",
+          points: { show: false, filter: () => loneSamples(drawn[i]) },
+          fill: stacked ? COLOURS[i % COLOURS.length] + "40" : undefined,
+        })),
+      ],
+      bands: stacked ? rows.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
+      legend: {
+        show: !d.marks && (!heat || lines.some((s) => s.values)),
+        isolate: !stacked,
+        live: d.series.length <= 50,
+      },
+      hooks: {
+        draw: [
+          (u) => {
+            if (heat) drawHeat(u, heat, d.step, css("--link"));
+            if (d.marks) drawMarks(u, d.marks, d.step);
+            if (d.exemplars) drawExemplars(u, d.exemplars);
+          },
+        ],
+        setSelect: [
+          (u) => {
+            if (u.select.width < 4 || !d.zoom) return;
+            d.zoom(
+              u.posToVal(u.select.left, "x") * 1000,
+              u.posToVal(u.select.left + u.select.width, "x") * 1000,
+            );
+          },
+        ],
+      },
     },
-    axes: [{ ...axis, space: 80, values: (_u, ticks) => ticks.map((t) => {
-      const at = shifted(new Date(t * 1000));
-      const two = (n: number) => String(n).padStart(2, "0");
-      const day = d.to - d.from > 2 * 86400e3 || (at.getUTCHours() === 0 && at.getUTCMinutes() === 0);
-      return (day ? `${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())} ` : "") + `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}` + (ticks[1] - ticks[0] < 60 ? ":" + two(at.getUTCSeconds()) : "");
-    }) }, { ...axis, size: (_u, texts) => 24 + 8 * Math.max(3, ...(texts ?? []).map((t) => t.length)), values: (_u, ticks) => ticks.map((n) => short(n, heat ? 3 : 10)) }],
-    series: [{ value: (_u, t) => (t ? clock(t * 1000, true) : clock(times[count - 1] * 1000, true)) },
-      ...lines.map((s, i) => ({ label: nameOf(s.metric), stroke: COLOURS[i % COLOURS.length], width: 1.5, spanGaps: false,
-        value: (_u: uPlot, _v: number, _s: number, k: number | null) => rows[i][k ?? count - 1] ?? "–",
-        points: { show: false, filter: () => loneSamples(drawn[i]) }, fill: stacked ? COLOURS[i % COLOURS.length] + "40" : undefined }))],
-    bands: stacked ? rows.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
-    legend: { show: !d.marks && (!heat || lines.some((s) => s.values)), isolate: !stacked, live: d.series.length <= 50 },
-    hooks: { draw: [(u) => {
-      if (heat) drawHeat(u, heat, d.step, css("--link"));
-      if (d.marks) drawMarks(u, d.marks, d.step);
-      if (d.exemplars) drawExemplars(u, d.exemplars);
-    }], setSelect: [(u) => {
-      if (u.select.width < 4 || !d.zoom) return;
-      d.zoom(u.posToVal(u.select.left, "x") * 1000, u.posToVal(u.select.left + u.select.width, "x") * 1000);
-    }] },
-  }, [times.map((t) => t + shift), ...drawn], host);
-  const fit = new ResizeObserver(() => plot.setSize({ width: host.clientWidth, height: plot.height }));
+    [times.map((t) => t + shift), ...drawn],
+    host,
+  );
+  const fit = new ResizeObserver(() =>
+    plot.setSize({ width: host.clientWidth, height: plot.height }),
+  );
   fit.observe(host);
-  const dark = matchMedia("(prefers-color-scheme: dark)"), recolour = () => plot.redraw(false);
+  const dark = matchMedia("(prefers-color-scheme: dark)"),
+    recolour = () => plot.redraw(false);
   const theme = new MutationObserver(recolour);
   dark.addEventListener("change", recolour);
   theme.observe(document.documentElement, { attributeFilter: ["data-theme"] });
-  return { destroy: () => { fit.disconnect(); theme.disconnect(); dark.removeEventListener("change", recolour); plot.destroy(); } };
+  return {
+    destroy: () => {
+      fit.disconnect();
+      theme.disconnect();
+      dark.removeEventListener("change", recolour);
+      plot.destroy();
+    },
+  };
 }

@@ -1,6 +1,11 @@
 /* The editor of expressions: CodeMirror with Prometheus's PromQL mode. It lives in a shadow root, where its own style sheets are
  * allowed by our Content-Security-Policy. */
-import { type CompletionContext, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
+import {
+  type CompletionContext,
+  autocompletion,
+  closeBrackets,
+  closeBracketsKeymap,
+} from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, insertNewline } from "@codemirror/commands";
 import { HighlightStyle, bracketMatching, syntaxHighlighting } from "@codemirror/language";
 import { lintKeymap } from "@codemirror/lint";
@@ -28,27 +33,54 @@ let metadata: ReturnType<PrometheusClient["metricMetadata"]> | undefined;
 /* Metric names are asked with what was typed and a limit: a server may have 150,000 of them. */
 const client: PrometheusClient = {
   labelNames: (metric) => ask("labels", metric),
-  labelValues: (name, metric, matchers) => ask(`label/${encodeURIComponent(name)}/values`, labelMatchersToString(metric ?? "", matchers, name)),
-  metricMetadata: () => (metadata ??= get1<Record<string, { type: string; help: string; unit: string }[]>>("metadata?limit=" + NAMES_MAX).then((a) => a.data, () => ({}))),
+  labelValues: (name, metric, matchers) =>
+    ask(
+      `label/${encodeURIComponent(name)}/values`,
+      labelMatchersToString(metric ?? "", matchers, name),
+    ),
+  metricMetadata: () =>
+    (metadata ??= get1<Record<string, { type: string; help: string; unit: string }[]>>(
+      "metadata?limit=" + NAMES_MAX,
+    ).then(
+      (a) => a.data,
+      () => ({}),
+    )),
   series: async (metric, matchers) =>
-    (await get1<Record<string, string>[]>(`series?limit=100&match[]=${encodeURIComponent(labelMatchersToString(metric, matchers))}`)).data.map((m) => new Map(Object.entries(m))),
-  metricNames: (typed) => ask("label/__name__/values", typed && `{__name__=~${JSON.stringify(`.*${quoteRegex(typed)}.*`)}}`),
+    (
+      await get1<Record<string, string>[]>(
+        `series?limit=100&match[]=${encodeURIComponent(labelMatchersToString(metric, matchers))}`,
+      )
+    ).data.map((m) => new Map(Object.entries(m))),
+  metricNames: (typed) =>
+    ask(
+      "label/__name__/values",
+      typed && `{__name__=~${JSON.stringify(`.*${quoteRegex(typed)}.*`)}}`,
+    ),
   flags: async () => ({}),
 };
 
 const colours = HighlightStyle.define([
-  { tag: tags.keyword, color: "var(--link)" }, { tag: tags.function(tags.variableName), color: "var(--link)" },
-  { tag: tags.string, color: "var(--ok)" }, { tag: tags.number, color: "var(--warning)" },
-  { tag: tags.labelName, color: "var(--dim)" }, { tag: tags.operator, color: "var(--text)" }, { tag: tags.invalid, color: "var(--critical)" },
+  { tag: tags.keyword, color: "var(--link)" },
+  { tag: tags.function(tags.variableName), color: "var(--link)" },
+  { tag: tags.string, color: "var(--ok)" },
+  { tag: tags.number, color: "var(--warning)" },
+  { tag: tags.labelName, color: "var(--dim)" },
+  { tag: tags.operator, color: "var(--text)" },
+  { tag: tags.invalid, color: "var(--critical)" },
 ]);
 
 export function edit(host: HTMLElement, text: string, run: (text: string) => void) {
   const shadow = host.shadowRoot ?? host.attachShadow({ mode: "open" });
-  const promql = new PromQLExtension().activateCompletion(true).activateLinter(true).setComplete({ remote: client });
+  const promql = new PromQLExtension()
+    .activateCompletion(true)
+    .activateLinter(true)
+    .setComplete({ remote: client });
   /* A list that the limit has cut does not hold for what is typed next. */
   const complete = async (context: CompletionContext) => {
     const found = await promql.getComplete().promQL(context);
-    return found && found.options.length >= Number(NAMES_MAX) ? { ...found, validFor: undefined } : found;
+    return found && found.options.length >= Number(NAMES_MAX)
+      ? { ...found, validFor: undefined }
+      : found;
   };
   const view = new EditorView({
     parent: shadow,
@@ -56,21 +88,44 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
     state: EditorState.create({
       doc: text,
       extensions: [
-        history(), bracketMatching(), closeBrackets(), syntaxHighlighting(colours), promql.asExtension(), EditorView.lineWrapping,
+        history(),
+        bracketMatching(),
+        closeBrackets(),
+        syntaxHighlighting(colours),
+        promql.asExtension(),
+        EditorView.lineWrapping,
         autocompletion({ override: [complete], selectOnOpen: false }), // Enter runs, unless a name was chosen
-        placeholder("up, rate(http_requests_total[5m]), …"), EditorView.contentAttributes.of({ "aria-label": "Expression" }),
+        placeholder("up, rate(http_requests_total[5m]), …"),
+        EditorView.contentAttributes.of({ "aria-label": "Expression" }),
         keymap.of([...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),
-        Prec.high(keymap.of([{ key: "Enter", run: (v) => (run(v.state.doc.toString()), true) }, { key: "Shift-Enter", run: insertNewline }])),
-        EditorView.theme({ "&": { fontSize: "15px", color: "var(--text)" }, "&.cm-focused": { outline: "none" }, ".cm-content": { fontFamily: "ui-monospace, monospace", caretColor: "var(--text)" },
+        Prec.high(
+          keymap.of([
+            { key: "Enter", run: (v) => (run(v.state.doc.toString()), true) },
+            { key: "Shift-Enter", run: insertNewline },
+          ]),
+        ),
+        EditorView.theme({
+          "&": { fontSize: "15px", color: "var(--text)" },
+          "&.cm-focused": { outline: "none" },
+          ".cm-content": { fontFamily: "ui-monospace, monospace", caretColor: "var(--text)" },
           ".cm-placeholder": { color: "var(--dim)" },
-          ".cm-tooltip": { background: "var(--card)", border: "1px solid var(--edge)", color: "var(--text)" },
-          ".cm-tooltip-autocomplete ul li[aria-selected]": { background: "var(--link)", color: "var(--bg)" } }),
+          ".cm-tooltip": {
+            background: "var(--card)",
+            border: "1px solid var(--edge)",
+            color: "var(--text)",
+          },
+          ".cm-tooltip-autocomplete ul li[aria-selected]": {
+            background: "var(--link)",
+            color: "var(--bg)",
+          },
+        }),
       ],
     }),
   });
   return {
     set: (to: string) => {
-      if (to !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: to } });
+      if (to !== view.state.doc.toString())
+        view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: to } });
     },
     get: () => view.state.doc.toString(),
     destroy: () => view.destroy(),

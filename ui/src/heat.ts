@@ -2,21 +2,36 @@
 import type uPlot from "uplot";
 import type { Series } from "./types";
 
-export interface Heat { low: number; high: number; most: number; cells: [at: number, low: number, high: number, count: number][] }
+export interface Heat {
+  low: number;
+  high: number;
+  most: number;
+  cells: [at: number, low: number, high: number, count: number][];
+}
 
-export const areBuckets = (series: Series[]) => series.length > 1 && series.every((s) => s.metric.le);
+export const areBuckets = (series: Series[]) =>
+  series.length > 1 && series.every((s) => s.metric.le);
 
 /* Series by `le` count all up to their bound. The two buckets without an end are drawn as one doubling. */
 function classicCells(series: Series[]): Heat["cells"] {
   const sums = new Map<number, Map<number, number>>();
   for (const s of series) {
-    const le = Number(s.metric.le.replace(/inf$/i, "Infinity")), sum = sums.get(le) ?? new Map<number, number>();
+    const le = Number(s.metric.le.replace(/inf$/i, "Infinity")),
+      sum = sums.get(le) ?? new Map<number, number>();
     for (const [at, value] of s.values ?? []) sum.set(at, (sum.get(at) ?? 0) + Number(value));
     if (le > 0) sums.set(le, sum);
   }
   const bounds = [...sums.keys()].sort((a, b) => a - b);
-  return bounds.flatMap((le, i) => [...sums.get(le)!].map(([at, n]): Heat["cells"][0] =>
-    [at, bounds[i - 1] ?? le / 2, le < Infinity ? le : bounds[i - 1] * 2, n - (sums.get(bounds[i - 1])?.get(at) ?? 0)])).filter((c) => c[2] && c[3] > 0);
+  return bounds
+    .flatMap((le, i) =>
+      [...sums.get(le)!].map(([at, n]): Heat["cells"][0] => [
+        at,
+        bounds[i - 1] ?? le / 2,
+        le < Infinity ? le : bounds[i - 1] * 2,
+        n - (sums.get(bounds[i - 1])?.get(at) ?? 0),
+      ]),
+    )
+    .filter((c) => c[2] && c[3] > 0);
 }
 
 /* Buckets below or around zero have no place on a logarithmic axis; the table has them. */
@@ -24,7 +39,8 @@ export function heatOf(series: Series[], classic: boolean): Heat | null {
   const cells = classic ? classicCells(series) : [];
   for (const s of series)
     for (const [at, h] of s.histograms ?? [])
-      for (const [, low, high, count] of h.buckets ?? []) if (Number(low) > 0) cells.push([at, Number(low), Number(high), Number(count)]);
+      for (const [, low, high, count] of h.buckets ?? [])
+        if (Number(low) > 0) cells.push([at, Number(low), Number(high), Number(count)]);
   if (!cells.length) return null;
   return {
     cells,
@@ -42,7 +58,8 @@ export function drawHeat(u: uPlot, heat: Heat, step: number, colour: string): vo
   u.ctx.clip();
   u.ctx.fillStyle = colour;
   for (const [at, low, high, count] of heat.cells) {
-    const x = pixel(at, "x"), top = pixel(high, "y");
+    const x = pixel(at, "x"),
+      top = pixel(high, "y");
     u.ctx.globalAlpha = 0.12 + (0.88 * count) / heat.most;
     u.ctx.fillRect(x, top, pixel(at + step, "x") - x, pixel(low, "y") - top);
   }

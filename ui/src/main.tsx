@@ -15,23 +15,65 @@ import { type Place, go, usePlace } from "./router";
 import type { Cluster, Session } from "./types";
 import { switchZone, zone } from "./time";
 
-interface Page { show: (p: { place: Place; session: Session }) => preact.ComponentChildren; half?: "alerts" | "metrics"; title: string; under?: string }
+interface Page {
+  show: (p: { place: Place; session: Session }) => preact.ComponentChildren;
+  half?: "alerts" | "metrics";
+  title: string;
+  under?: string;
+}
 const PAGES: Record<string, Page> = {
   alerts: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
   alert: { title: "Alert", under: "Alerts", half: "alerts", show: (p) => <AlertPage {...p} /> },
   group: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
   routes: { title: "Routes", half: "alerts", show: (p) => <RoutesPage {...p} /> },
   silences: { title: "Silences", half: "alerts", show: (p) => <SilencesPage {...p} /> },
-  silence: { title: "Silence", under: "Silences", half: "alerts", show: (p) => <SilencePage {...p} /> },
-  "silence-edit": { title: "Edit silence", under: "Silences", half: "alerts", show: (p) => <SilencePage {...p} edit /> },
-  "silence-new": { title: "New silence", under: "Silences", half: "alerts", show: (p) => <NewSilencePage {...p} /> },
+  silence: {
+    title: "Silence",
+    under: "Silences",
+    half: "alerts",
+    show: (p) => <SilencePage {...p} />,
+  },
+  "silence-edit": {
+    title: "Edit silence",
+    under: "Silences",
+    half: "alerts",
+    show: (p) => <SilencePage {...p} edit />,
+  },
+  "silence-new": {
+    title: "New silence",
+    under: "Silences",
+    half: "alerts",
+    show: (p) => <NewSilencePage {...p} />,
+  },
   why: { title: "Why", under: "Alerts", half: "alerts", show: (p) => <WhyPage {...p} /> },
-  history: { title: "History", half: "alerts", show: (p) => <Later load={() => import("./pages/history")} {...p} /> },
-  query: { title: "Query", half: "metrics", show: (p) => <Later load={() => import("./pages/query")} {...p} /> },
-  rules: { title: "Rules", half: "metrics", show: (p) => <Later load={() => import("./pages/rules")} {...p} /> },
+  history: {
+    title: "History",
+    half: "alerts",
+    show: (p) => <Later load={() => import("./pages/history")} {...p} />,
+  },
+  query: {
+    title: "Query",
+    half: "metrics",
+    show: (p) => <Later load={() => import("./pages/query")} {...p} />,
+  },
+  rules: {
+    title: "Rules",
+    half: "metrics",
+    show: (p) => <Later load={() => import("./pages/rules")} {...p} />,
+  },
   targets: { title: "Targets", half: "metrics", show: (p) => <TargetsPage {...p} /> },
-  discovery: { title: "Service discovery", under: "Targets", half: "metrics", show: (p) => <DiscoveryPage {...p} /> },
-  alertmanagers: { title: "Alertmanagers", under: "Status", half: "metrics", show: () => <AlertmanagersPage /> },
+  discovery: {
+    title: "Service discovery",
+    under: "Targets",
+    half: "metrics",
+    show: (p) => <DiscoveryPage {...p} />,
+  },
+  alertmanagers: {
+    title: "Alertmanagers",
+    under: "Status",
+    half: "metrics",
+    show: () => <AlertmanagersPage />,
+  },
   tsdb: { title: "TSDB", under: "Status", half: "metrics", show: () => <TsdbPage /> },
   status: { title: "Status", show: (p) => <StatusPage {...p} /> },
   config: { title: "Configuration", under: "Status", show: (p) => <ConfigPage {...p} /> },
@@ -40,16 +82,32 @@ const PAGES: Record<string, Page> = {
 };
 const SECTION = {
   alerts: "The alert half does not run: the configuration file has no route.",
-  metrics: "The Prometheus half does not run: the configuration file has no scrape_configs, rule_files or storage.",
+  metrics:
+    "The Prometheus half does not run: the configuration file has no scrape_configs, rule_files or storage.",
 };
 const MENU: [string, string, "alerts" | "metrics" | null, string][] = [
-  ["#/alerts", "Alerts", "alerts", "a"], ["#/silences", "Silences", "alerts", "s"], ["#/history", "History", "alerts", "h"], ["#/routes", "Routes", "alerts", "o"],
-  ["query", "Query", "metrics", "q"], ["targets", "Targets", "metrics", "t"], ["rules", "Rules", "metrics", "r"], ["status", "Status", null, "i"],
+  ["#/alerts", "Alerts", "alerts", "a"],
+  ["#/silences", "Silences", "alerts", "s"],
+  ["#/history", "History", "alerts", "h"],
+  ["#/routes", "Routes", "alerts", "o"],
+  ["query", "Query", "metrics", "q"],
+  ["targets", "Targets", "metrics", "t"],
+  ["rules", "Rules", "metrics", "r"],
+  ["status", "Status", null, "i"],
 ];
 
 const KEYS: [string, string][] = [
-  ["/", "to the filter"], ["j k", "next and previous row"], ["Enter", "open the row"], ["a", "acknowledge"], ["s", "silence"], ["w", "why"], ["x", "mark a silence"], ["u", "UTC or local time"],
-  ...MENU.map(([, title, , key]): [string, string] => [`g ${key}`, title]), ["Esc", "back"], ["?", "this list"],
+  ["/", "to the filter"],
+  ["j k", "next and previous row"],
+  ["Enter", "open the row"],
+  ["a", "acknowledge"],
+  ["s", "silence"],
+  ["w", "why"],
+  ["x", "mark a silence"],
+  ["u", "UTC or local time"],
+  ...MENU.map(([, title, , key]): [string, string] => [`g ${key}`, title]),
+  ["Esc", "back"],
+  ["?", "this list"],
 ];
 function HelpPage() {
   const [off, set] = useState(localStorage.getItem("keys") === "off");
@@ -60,15 +118,40 @@ function HelpPage() {
   return (
     <section class="card">
       <h1>Keys</h1>
-      <table class="pairs"><tbody>{KEYS.map(([key, what]) => <tr><th scope="row"><kbd>{key}</kbd></th><td>{what}</td></tr>)}</tbody></table>
-      <p><label><input type="checkbox" checked={!off} onChange={flip} /> Keys do something</label></p>
+      <table class="pairs">
+        <tbody>
+          {KEYS.map(([key, what]) => (
+            <tr>
+              <th scope="row">
+                <kbd>{key}</kbd>
+              </th>
+              <td>{what}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      <p>
+        <label>
+          <input type="checkbox" checked={!off} onChange={flip} /> Keys do something
+        </label>
+      </p>
     </section>
   );
 }
 
-function Later<P extends { place: Place }>({ load, ...rest }: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
+function Later<P extends { place: Place }>({
+  load,
+  ...rest
+}: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
   const [Page, set] = useState<{ C: ComponentType<P> } | null>(null);
-  useEffect(() => void load().then((m) => set({ C: m.default }), () => set({ C: () => <Empty>This page could not be loaded. Reload to try again.</Empty> })), []);
+  useEffect(
+    () =>
+      void load().then(
+        (m) => set({ C: m.default }),
+        () => set({ C: () => <Empty>This page could not be loaded. Reload to try again.</Empty> }),
+      ),
+    [],
+  );
   return Page ? <Page.C {...(rest as unknown as P)} /> : null;
 }
 
@@ -76,8 +159,11 @@ function useKeys() {
   useEffect(() => {
     let gone = 0;
     const pressed = (e: KeyboardEvent) => {
-      const typing = (e.target as Element).closest?.("input, textarea, select, dialog, .editor, nav.open");
-      if (typing || e.ctrlKey || e.metaKey || e.altKey || localStorage.getItem("keys") === "off") return;
+      const typing = (e.target as Element).closest?.(
+        "input, textarea, select, dialog, .editor, nav.open",
+      );
+      if (typing || e.ctrlKey || e.metaKey || e.altKey || localStorage.getItem("keys") === "off")
+        return;
       if (e.key === "/") {
         e.preventDefault();
         document.querySelector<HTMLInputElement>("input[type=search]")?.focus();
@@ -91,7 +177,10 @@ function useKeys() {
         const at = all.indexOf(document.activeElement as HTMLElement);
         all[Math.max(0, Math.min(all.length - 1, at + (e.key === "j" ? 1 : -1)))]?.focus();
       } else if (/^[aswx]$/.test(e.key)) {
-        document.activeElement?.closest(".row")?.querySelector<HTMLElement>(`[data-key=${e.key}]`)?.click();
+        document.activeElement
+          ?.closest(".row")
+          ?.querySelector<HTMLElement>(`[data-key=${e.key}]`)
+          ?.click();
       } else if (e.key === "u") switchZone();
       else if (e.key === "Escape") history.back();
       else if (e.key === "?") go("#/help");
@@ -108,41 +197,90 @@ function Theme() {
     localStorage.setItem("theme", theme);
   }, [theme]);
   const next = theme === "" ? "dark" : theme === "dark" ? "light" : "";
-  return <button class="quiet" title={`Colours: ${theme || "as the system"}`} aria-label="Change colours" onClick={() => set(next)}>{theme === "dark" ? "☾" : theme === "light" ? "☀" : "◐"}</button>;
+  return (
+    <button
+      class="quiet"
+      title={`Colours: ${theme || "as the system"}`}
+      aria-label="Change colours"
+      onClick={() => set(next)}
+    >
+      {theme === "dark" ? "☾" : theme === "light" ? "☀" : "◐"}
+    </button>
+  );
 }
 
 /* Do all replicas agree? Named here on every page: who does not answer, or differs. */
 function Replicas() {
-  const { data, error } = useLive((signal) => get<Cluster>("api/v2/tocsin/cluster", signal), "cluster", 5_000);
+  const { data, error } = useLive(
+    (signal) => get<Cluster>("api/v2/tocsin/cluster", signal),
+    "cluster",
+    5_000,
+  );
   /* A new silence takes a moment to reach all: they differ when they do so twice in a row. */
   const looks = useRef<(Cluster | undefined)[]>([]);
   if (looks.current[0] !== data) looks.current = [data, looks.current[0]];
-  if (error) return <span class="pill trouble"><span aria-hidden="true">✖</span> Server unreachable</span>;
+  if (error)
+    return (
+      <span class="pill trouble">
+        <span aria-hidden="true">✖</span> Server unreachable
+      </span>
+    );
   if (!data || (data.agree && data.replicas.length < 2)) return null;
   const odd = data.replicas.filter((r) => r.troubles.length);
-  if (odd.length && looks.current[1]?.agree && odd.every((r) => r.troubles.join() === "has other silences")) return <a class="pill" href="#/status">Replicas are syncing</a>;
-  return odd.length ? <a class="pill trouble" href="#/status"><span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].troubles[0]}{odd.length > 1 && `, ${odd.length - 1} more`}</a>
-    : <a class="pill" href="#/status"><span aria-hidden="true">●</span> {data.replicas.length} replicas in sync</a>;
+  if (
+    odd.length &&
+    looks.current[1]?.agree &&
+    odd.every((r) => r.troubles.join() === "has other silences")
+  )
+    return (
+      <a class="pill" href="#/status">
+        Replicas are syncing
+      </a>
+    );
+  return odd.length ? (
+    <a class="pill trouble" href="#/status">
+      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].troubles[0]}
+      {odd.length > 1 && `, ${odd.length - 1} more`}
+    </a>
+  ) : (
+    <a class="pill" href="#/status">
+      <span aria-hidden="true">●</span> {data.replicas.length} replicas in sync
+    </a>
+  );
 }
 
 /* A page that fails says so: one that stays empty would read as "nothing fires". */
 function Guard({ children }: { children: preact.ComponentChildren }) {
   const [error, retry] = useErrorBoundary((e) => console.error(e));
-  return error ? <p class="trouble" role="alert">This page failed: {String(error)} <button onClick={retry}>Retry</button></p> : <>{children}</>;
+  return error ? (
+    <p class="trouble" role="alert">
+      This page failed: {String(error)} <button onClick={retry}>Retry</button>
+    </p>
+  ) : (
+    <>{children}</>
+  );
 }
 
 /* While the store is being opened, which may take minutes, the question for the session waits. */
 function Starting({ done, children }: { done: () => void; children: preact.ComponentChildren }) {
-  const { data } = useLive(async (signal) => (await isStarting(signal)) &&
-    (await get1<{ min: number; max: number; current: number }>("status/walreplay", signal)).data, "starting", 1000);
+  const { data } = useLive(
+    async (signal) =>
+      (await isStarting(signal)) &&
+      (await get1<{ min: number; max: number; current: number }>("status/walreplay", signal)).data,
+    "starting",
+    1000,
+  );
   useEffect(() => (data ? done : undefined), [!data]);
   if (!data) return <>{children}</>;
-  const all = data.max - data.min + 1, read = Math.max(0, data.current - data.min);
+  const all = data.max - data.min + 1,
+    read = Math.max(0, data.current - data.min);
   return (
     <section class="card starting" role="status">
       <h1>Starting</h1>
       <progress aria-label="Read of the log" max={all} value={read} />
-      <p>The write-ahead log is being read: segment {read + 1} of {all}. This page opens by itself.</p>
+      <p>
+        The write-ahead log is being read: segment {read + 1} of {all}. This page opens by itself.
+      </p>
     </section>
   );
 }
@@ -150,12 +288,21 @@ function Starting({ done, children }: { done: () => void; children: preact.Compo
 /* A phone has room for three; the others are behind "More". */
 function Menu({ session, current }: { session: Session | undefined; current: string }) {
   const [open, set] = useState(false);
-  const links = MENU.filter((m) => !m[2] || !session || session[m[2]]).map(([href, title]) =>
-    <a href={href} aria-current={title === current ? "page" : undefined} onClick={() => set(false)}>{title}</a>);
+  const links = MENU.filter((m) => !m[2] || !session || session[m[2]]).map(([href, title]) => (
+    <a href={href} aria-current={title === current ? "page" : undefined} onClick={() => set(false)}>
+      {title}
+    </a>
+  ));
   return (
-    <nav aria-label="Pages" class={open ? "open" : undefined} onKeyDown={(e) => e.key === "Escape" && set(false)}>
+    <nav
+      aria-label="Pages"
+      class={open ? "open" : undefined}
+      onKeyDown={(e) => e.key === "Escape" && set(false)}
+    >
       {links.slice(0, 3)}
-      <button class="quiet" aria-expanded={open} onClick={() => set(!open)}>More</button>
+      <button class="quiet" aria-expanded={open} onClick={() => set(!open)}>
+        More
+      </button>
       <div>{links.slice(3)}</div>
     </nav>
   );
@@ -163,30 +310,67 @@ function Menu({ session, current }: { session: Session | undefined; current: str
 
 function App() {
   const place = usePlace();
-  const live = useLive((signal) => get<Session>("api/v2/tocsin/session", signal), "session", 60_000);
+  const live = useLive(
+    (signal) => get<Session>("api/v2/tocsin/session", signal),
+    "session",
+    60_000,
+  );
   useKeys();
   const session = live.data;
-  const wanted = place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts") ? "alerts" : place.page;
-  const name = Object.hasOwn(PAGES, wanted) ? wanted : session?.alerts === false ? "query" : "alerts";
+  const wanted =
+    place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts")
+      ? "alerts"
+      : place.page;
+  const name = Object.hasOwn(PAGES, wanted)
+    ? wanted
+    : session?.alerts === false
+      ? "query"
+      : "alerts";
   const page = PAGES[name];
   useEffect(() => {
     if (name !== "alerts") document.title = `${page.title} · tocsin`;
   }, [name]);
   const content = (
     <Loaded live={live}>
-      {(s) => (page.half && !s[page.half] ? <Empty>{SECTION[page.half]}</Empty> : <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>)}
+      {(s) =>
+        page.half && !s[page.half] ? (
+          <Empty>{SECTION[page.half]}</Empty>
+        ) : (
+          <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>
+        )
+      }
     </Loaded>
   );
   return (
     <>
-      <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById("main")?.focus(); }}>Skip to the content</a>
+      <a
+        class="skip"
+        href="#main"
+        onClick={(e) => {
+          e.preventDefault();
+          document.getElementById("main")?.focus();
+        }}
+      >
+        Skip to the content
+      </a>
       <header>
-        <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>tocsin</a>
+        <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>
+          tocsin
+        </a>
         <Menu session={session} current={page.under ?? page.title} />
-        <span class="who">{session?.alerts && <Replicas />}{session?.user}<button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>{zone()}</button><Theme /></span>
+        <span class="who">
+          {session?.alerts && <Replicas />}
+          {session?.user}
+          <button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>
+            {zone()}
+          </button>
+          <Theme />
+        </span>
       </header>
       <main id="main" tabIndex={-1}>
-        {session && (page.under ?? page.title) === "Status" && <StatusTabs session={session} current={page.title} />}
+        {session && (page.under ?? page.title) === "Status" && (
+          <StatusTabs session={session} current={page.title} />
+        )}
         {session ? content : <Starting done={live.again}>{content}</Starting>}
       </main>
     </>

@@ -2,7 +2,10 @@
  * mute everything. */
 import type { Labels, Matcher } from "./types";
 
-export interface Filter { matchers: Matcher[]; rest: string } // rest: what could not be read
+export interface Filter {
+  matchers: Matcher[];
+  rest: string;
+} // rest: what could not be read
 
 const NAME = /^\s*,?\s*(?:"((?:[^"\\]|\\.)*)"|([^\s{}!=~,\\"'`]+))\s*(=~|!~|!=|=)\s*/;
 
@@ -15,7 +18,12 @@ function unquote(text: string): string {
 }
 
 export function parseFilter(text: string): Filter {
-  let rest = text.includes('"') ? text.trim() : text.trim().replace(/&quot;/g, '"').replace(/&amp;/g, "&");
+  let rest = text.includes('"')
+    ? text.trim()
+    : text
+        .trim()
+        .replace(/&quot;/g, '"')
+        .replace(/&amp;/g, "&");
   if (rest.startsWith("{")) rest = rest.slice(1).replace(/}\s*$/, "");
   const matchers: Matcher[] = [];
   while (rest.replace(/[\s,]+/g, "")) {
@@ -41,7 +49,12 @@ export function parseFilter(text: string): Filter {
  * quote or bracket before it. */
 export function filterOf(query: string): Filter {
   const all: Filter = { matchers: [], rest: "" };
-  const plain = query.replace(/&quot;|&#34;/g, "%22").replace(/&#39;/g, "'").replace(/&lt;/g, "<").replace(/&gt;/g, ">").replace(/&amp;/g, "&");
+  const plain = query
+    .replace(/&quot;|&#34;/g, "%22")
+    .replace(/&#39;/g, "'")
+    .replace(/&lt;/g, "<")
+    .replace(/&gt;/g, ">")
+    .replace(/&amp;/g, "&");
   for (const part of plain.split("&")) {
     if (!part.startsWith("filter=")) continue;
     const raw = part.slice(7).replace(/(?<![.\])])\+/g, " ");
@@ -58,13 +71,22 @@ export function filterOf(query: string): Filter {
   return all;
 }
 
-export const operator = (m: Matcher) => (m.isEqual ? (m.isRegex ? "=~" : "=") : m.isRegex ? "!~" : "!=");
+export const operator = (m: Matcher) =>
+  m.isEqual ? (m.isRegex ? "=~" : "=") : m.isRegex ? "!~" : "!=";
 const plainName = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
-const spell = (m: Matcher, quote: (text: string) => string) => `${plainName.test(m.name) ? m.name : quote(m.name)}${operator(m)}${quote(m.value)}`;
+const spell = (m: Matcher, quote: (text: string) => string) =>
+  `${plainName.test(m.name) ? m.name : quote(m.name)}${operator(m)}${quote(m.value)}`;
 export const showMatcher = (m: Matcher) => spell(m, JSON.stringify);
-export const showFilter = (ms: Matcher[]) => (ms.length ? `{${ms.map(showMatcher).join(", ")}}` : "");
-export const equals = (name: string, value: string): Matcher => ({ name, value, isRegex: false, isEqual: true });
-export const fromLabels = (ls: Labels): Matcher[] => Object.entries(ls).map(([n, v]) => equals(n, v));
+export const showFilter = (ms: Matcher[]) =>
+  ms.length ? `{${ms.map(showMatcher).join(", ")}}` : "";
+export const equals = (name: string, value: string): Matcher => ({
+  name,
+  value,
+  isRegex: false,
+  isEqual: true,
+});
+export const fromLabels = (ls: Labels): Matcher[] =>
+  Object.entries(ls).map(([n, v]) => equals(n, v));
 export const same = (a: Matcher, b: Matcher) => showMatcher(a) === showMatcher(b);
 
 /* A second value of a label means either: both at once would match nothing. */
@@ -72,11 +94,16 @@ export function eitherValue(ms: Matcher[]): Matcher[] {
   const isExact = (m: Matcher) => m.isEqual && !m.isRegex;
   return ms.flatMap((m) => {
     const all = ms.filter((x) => isExact(x) && x.name === m.name);
-    return !isExact(m) || all.length < 2 ? m : m === all[0] ? { ...m, isRegex: true, value: all.map((x) => quoteRegex(x.value)).join("|") } : [];
+    return !isExact(m) || all.length < 2
+      ? m
+      : m === all[0]
+        ? { ...m, isRegex: true, value: all.map((x) => quoteRegex(x.value)).join("|") }
+        : [];
   });
 }
 
 /* Only these three escapes mean the same to both of the server's parsers. */
 const forServer = (text: string) => `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
-export const filterParams = (ms: Matcher[]) => new URLSearchParams(ms.map((m) => ["filter", spell(m, forServer)]));
+export const filterParams = (ms: Matcher[]) =>
+  new URLSearchParams(ms.map((m) => ["filter", spell(m, forServer)]));
 export const quoteRegex = (text: string) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&");

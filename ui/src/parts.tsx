@@ -7,7 +7,13 @@ import type { Labels } from "./types";
 import { clock, full, relative } from "./time";
 
 /* Data that comes, is here, is old, or did not come. */
-export function Loaded<T>({ live, children }: { live: Live<T>; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>({
+  live,
+  children,
+}: {
+  live: Live<T>;
+  children: (data: T) => ComponentChildren;
+}) {
   const { data, error, at, again } = live;
   return (
     <>
@@ -17,30 +23,69 @@ export function Loaded<T>({ live, children }: { live: Live<T>; children: (data: 
           <button onClick={again}>Retry</button>
         </p>
       )}
-      {data === undefined ? !error && <Bars /> : <div class={error ? "stale" : undefined}>{children(data)}</div>}
+      {data === undefined ? (
+        !error && <Bars />
+      ) : (
+        <div class={error ? "stale" : undefined}>{children(data)}</div>
+      )}
     </>
   );
 }
 const Bars = () => (
   <div class="bars" aria-busy="true" aria-label="Loading">
-    <i /><i /><i />
+    <i />
+    <i />
+    <i />
   </div>
 );
 
-export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>;
-
-/* Words to look for, which are a parameter of the address. */
-export const Search = ({ place, hint, name = "search" }: { place: Place; hint: string; name?: string }) => (
-  <input type="search" aria-label="Search" placeholder={hint} value={place.params.get(name) ?? ""} onInput={(e) => go(withParams(place, { [name]: e.currentTarget.value }), true)} />
+export const Empty = ({ children }: { children: ComponentChildren }) => (
+  <p class="empty">{children}</p>
 );
 
-export const Time = ({ at, ago, seconds }: { at: string | number; ago?: boolean; seconds?: boolean }) => (
-  <time dateTime={full(at)} title={`${new Date(at).toString()}\n${full(at)}`}>{ago ? relative(at) : clock(at, seconds)}</time>
+/* Words to look for, which are a parameter of the address. */
+export const Search = ({
+  place,
+  hint,
+  name = "search",
+}: {
+  place: Place;
+  hint: string;
+  name?: string;
+}) => (
+  <input
+    type="search"
+    aria-label="Search"
+    placeholder={hint}
+    value={place.params.get(name) ?? ""}
+    onInput={(e) => go(withParams(place, { [name]: e.currentTarget.value }), true)}
+  />
+);
+
+export const Time = ({
+  at,
+  ago,
+  seconds,
+}: {
+  at: string | number;
+  ago?: boolean;
+  seconds?: boolean;
+}) => (
+  <time dateTime={full(at)} title={`${new Date(at).toString()}\n${full(at)}`}>
+    {ago ? relative(at) : clock(at, seconds)}
+  </time>
 );
 
 /* Only http and https become links: labels and annotations are strangers' text. */
 export function Outside({ href, children }: { href: string; children: ComponentChildren }) {
-  return /^https?:\/\//i.test(href) ? <a href={href} rel="noopener noreferrer" target="_blank">{children}<span aria-hidden="true">↗</span></a> : <>{children}</>;
+  return /^https?:\/\//i.test(href) ? (
+    <a href={href} rel="noopener noreferrer" target="_blank">
+      {children}
+      <span aria-hidden="true">↗</span>
+    </a>
+  ) : (
+    <>{children}</>
+  );
 }
 export function Text({ text }: { text: string }) {
   const parts = text.split(/(https?:\/\/[^\s<>"')\]]+)/);
@@ -50,39 +95,88 @@ export function Text({ text }: { text: string }) {
 /* The server's words; times in them are shown as all others are, and silences are links. */
 export function Words({ text }: { text: string }) {
   const parts = text.split(/(\d{4}-\d\d-\d\dT[\d:.]+Z|\b[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/);
-  return <>{parts.map((p, i) => (i % 2 === 0 ? p : p.includes("T") ? (Date.parse(p) ? <Time at={p} seconds /> : p) : <a href={`#/silences/${p}`}>{p.slice(0, 8)}</a>))}</>;
+  return (
+    <>
+      {parts.map((p, i) =>
+        i % 2 === 0 ? (
+          p
+        ) : p.includes("T") ? (
+          Date.parse(p) ? (
+            <Time at={p} seconds />
+          ) : (
+            p
+          )
+        ) : (
+          <a href={`#/silences/${p}`}>{p.slice(0, 8)}</a>
+        ),
+      )}
+    </>
+  );
 }
 
-export function LabelList({ labels, pick, skip }: { labels: Labels; pick?: (name: string, value: string, not: boolean) => void; skip?: string[] }) {
+export function LabelList({
+  labels,
+  pick,
+  skip,
+}: {
+  labels: Labels;
+  pick?: (name: string, value: string, not: boolean) => void;
+  skip?: string[];
+}) {
   const shown = Object.entries(labels).filter(([n]) => !skip?.includes(n));
   return (
     <span class="labels">
       {shown.map(([n, v]) =>
         pick ? (
-          <button class="label" title="Click to filter by this label; Alt-click to exclude it" onClick={(e) => pick(n, v, e.altKey)}>
+          <button
+            class="label"
+            title="Click to filter by this label; Alt-click to exclude it"
+            onClick={(e) => pick(n, v, e.altKey)}
+          >
             {n}=<b>{v}</b>
           </button>
         ) : (
-          <span class="label">{n}=<b>{v}</b></span>
+          <span class="label">
+            {n}=<b>{v}</b>
+          </span>
         ),
       )}
     </span>
   );
 }
 
-const LINKS: [RegExp, string][] = [[/runbook/i, "runbook"], [/dashboard/i, "dashboard"], [/graph|link|url/i, "link"]];
+const LINKS: [RegExp, string][] = [
+  [/runbook/i, "runbook"],
+  [/dashboard/i, "dashboard"],
+  [/graph|link|url/i, "link"],
+];
 /* Annotations that are addresses, by what they lead to. */
 export function AnnotationLinks({ annotations }: { annotations: Labels }) {
   const links = Object.entries(annotations).filter(([, v]) => /^https?:\/\/\S+$/i.test(v));
-  return <>{links.map(([n, v]) => <Outside href={v}>{LINKS.find(([re]) => re.test(n))?.[1] ?? n}</Outside>)}</>;
+  return (
+    <>
+      {links.map(([n, v]) => (
+        <Outside href={v}>{LINKS.find(([re]) => re.test(n))?.[1] ?? n}</Outside>
+      ))}
+    </>
+  );
 }
 export const summaryOf = (a: Labels) => a.summary ?? a.message ?? a.description ?? a.title ?? "";
 
 /* critical, warning, ...: a word and a shape, and a colour beside them. */
 export function Severity({ labels }: { labels: Labels }) {
   const s = labels.severity ?? "";
-  const kind = /crit|page|error|emerg|high/i.test(s) ? "critical" : /warn|medium/i.test(s) ? "warning" : "info";
-  return <span class={`severity ${kind}`}><span aria-hidden="true">{kind === "critical" ? "▲" : kind === "warning" ? "◆" : "●"}</span>{s && " " + s}</span>;
+  const kind = /crit|page|error|emerg|high/i.test(s)
+    ? "critical"
+    : /warn|medium/i.test(s)
+      ? "warning"
+      : "info";
+  return (
+    <span class={`severity ${kind}`}>
+      <span aria-hidden="true">{kind === "critical" ? "▲" : kind === "warning" ? "◆" : "●"}</span>
+      {s && " " + s}
+    </span>
+  );
 }
 
 export function Copy({ text, children }: { text: string; children: ComponentChildren }) {
@@ -96,52 +190,93 @@ export function Copy({ text, children }: { text: string; children: ComponentChil
     set(true);
     setTimeout(() => set(false), 2000);
   };
-  return <button type="button" onClick={() => void copy()}>{done ? "Copied" : children}</button>;
+  return (
+    <button type="button" onClick={() => void copy()}>
+      {done ? "Copied" : children}
+    </button>
+  );
 }
 
 /* A long list a page at a time: what nobody has asked for costs no nodes. */
-export function Paged<T>({ items, size = 100, children }: { items: T[]; size?: number; children: (item: T, i: number) => ComponentChildren }) {
+export function Paged<T>({
+  items,
+  size = 100,
+  children,
+}: {
+  items: T[];
+  size?: number;
+  children: (item: T, i: number) => ComponentChildren;
+}) {
   const [shown, show] = useState(size);
   return (
     <>
       {items.slice(0, shown).map(children)}
       {items.length > shown && (
-        <button class="more" onClick={() => show(shown + size)}>{Math.min(size, items.length - shown)} more of {items.length}</button>
+        <button class="more" onClick={() => show(shown + size)}>
+          {Math.min(size, items.length - shown)} more of {items.length}
+        </button>
       )}
     </>
   );
 }
 
 /* Rows do not jump under a finger: away from the top, a list (named by `key`) keeps its order, and what is new waits behind a button. */
-export function useSteady<T extends { id: string }>(items: T[], key: string): [T[], ComponentChildren] {
+export function useSteady<T extends { id: string }>(
+  items: T[],
+  key: string,
+): [T[], ComponentChildren] {
   const shown = useRef({ key, ids: [] as string[] });
   const [, redraw] = useState(0);
   const byId = new Map(items.map((item) => [item.id, item]));
-  const kept = scrollY > 0 && shown.current.key === key ? shown.current.ids.flatMap((id) => byId.get(id) ?? []) : [];
-  const rows = kept.length ? kept : items, waiting = items.length - rows.length;
+  const kept =
+    scrollY > 0 && shown.current.key === key
+      ? shown.current.ids.flatMap((id) => byId.get(id) ?? [])
+      : [];
+  const rows = kept.length ? kept : items,
+    waiting = items.length - rows.length;
   shown.current = { key, ids: rows.map((row) => row.id) };
   useEffect(() => {
     const scrolled = () => scrollY <= 0 && redraw((n) => n + 1);
     addEventListener("scroll", scrolled);
     return () => removeEventListener("scroll", scrolled);
   }, []);
-  return [rows, waiting > 0 && <button class="primary news" onClick={() => scrollTo(0, 0)}>↑ {waiting} new</button>];
+  return [
+    rows,
+    waiting > 0 && (
+      <button class="primary news" onClick={() => scrollTo(0, 0)}>
+        ↑ {waiting} new
+      </button>
+    ),
+  ];
 }
 
-export const Trouble = ({ text }: { text: string }) => (text ? <span class="trouble" role="alert">{text}</span> : null);
+export const Trouble = ({ text }: { text: string }) =>
+  text ? (
+    <span class="trouble" role="alert">
+      {text}
+    </span>
+  ) : null;
 export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;
 
 /* Of groups and alerts, by their ids: how many alerts fired in each of the last 24 hours. */
 export const useDay = (ids: string[]) =>
-  useOwn<Record<string, number[] | undefined>>(ids.length ? "day?ids=" + ids.slice(0, 200).sort().join(",") : null, 60_000).data ?? {};
+  useOwn<Record<string, number[] | undefined>>(
+    ids.length ? "day?ids=" + ids.slice(0, 200).sort().join(",") : null,
+    60_000,
+  ).data ?? {};
 
 export function DayBars({ hours }: { hours: number[] | undefined }) {
   if (!hours) return <span class="day" />;
-  const most = Math.max(1, ...hours), words = `fired in ${hours.filter(Boolean).length} of the last 24 hours`;
+  const most = Math.max(1, ...hours),
+    words = `fired in ${hours.filter(Boolean).length} of the last 24 hours`;
   return (
     <svg class="day" viewBox="0 0 72 14" role="img" aria-label={words}>
       <title>{words}</title>
-      <path d={hours.map((n, i) => `M${i * 3 + 1} 14v-${n ? 4 + Math.round((10 * n) / most) : 1}`).join("")} />
+      <path
+        d={hours
+          .map((n, i) => `M${i * 3 + 1} 14v-${n ? 4 + Math.round((10 * n) / most) : 1}`)
+          .join("")}
+      />
     </svg>
   );
 }
@@ -150,13 +285,16 @@ export function DayBars({ hours }: { hours: number[] | undefined }) {
 export function Graph({ expression, fired }: { expression: string; fired: number }) {
   const host = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    let chart: { destroy: () => void } | undefined, timer = 0;
+    let chart: { destroy: () => void } | undefined,
+      timer = 0;
     const abort = new AbortController();
     /* Right after a start there is nothing to draw yet. */
     const attempt = async (again: number) => {
       const { drawExpression } = await import("./alert_graph");
-      if (host.current && !abort.signal.aborted) chart = await drawExpression(host.current, expression, fired, abort.signal);
-      if (!chart && !abort.signal.aborted) timer = window.setTimeout(() => void attempt(again * 3), again);
+      if (host.current && !abort.signal.aborted)
+        chart = await drawExpression(host.current, expression, fired, abort.signal);
+      if (!chart && !abort.signal.aborted)
+        timer = window.setTimeout(() => void attempt(again * 3), again);
     };
     void attempt(3000);
     return () => {

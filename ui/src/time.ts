@@ -16,12 +16,19 @@ export function switchZone(): void {
 }
 export const zone = () => (inUtc ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone);
 /* A date whose UTC fields are those of the chosen zone. */
-export const shifted = (d: Date) => new Date(d.getTime() - (inUtc ? 0 : d.getTimezoneOffset() * 60_000));
+export const shifted = (d: Date) =>
+  new Date(d.getTime() - (inUtc ? 0 : d.getTimezoneOffset() * 60_000));
 
 export function clock(at: Date | string | number, seconds = false): string {
-  const d = shifted(new Date(at)), today = shifted(new Date(now()));
+  const d = shifted(new Date(at)),
+    today = shifted(new Date(now()));
   const date = (x: Date) => `${two(x.getUTCMonth() + 1)}-${two(x.getUTCDate())} `;
-  const day = today.getUTCFullYear() !== d.getUTCFullYear() ? `${d.getUTCFullYear()}-${date(d)}` : date(today) === date(d) ? "" : date(d);
+  const day =
+    today.getUTCFullYear() !== d.getUTCFullYear()
+      ? `${d.getUTCFullYear()}-${date(d)}`
+      : date(today) === date(d)
+        ? ""
+        : date(d);
   return `${day}${two(d.getUTCHours())}:${two(d.getUTCMinutes())}${seconds ? ":" + two(d.getUTCSeconds()) : ""}`;
 }
 export const full = (at: Date | string | number) => new Date(at).toISOString();
@@ -29,7 +36,14 @@ export const full = (at: Date | string | number) => new Date(at).toISOString();
 export const toField = (at: number) => full(shifted(new Date(at))).slice(0, 16);
 export const fromField = (text: string) => Date.parse(text + (inUtc ? "Z" : ""));
 
-const UNITS: [string, number][] = [["w", 604800e3], ["d", 86400e3], ["h", 3600e3], ["m", 60e3], ["s", 1e3], ["ms", 1]];
+const UNITS: [string, number][] = [
+  ["w", 604800e3],
+  ["d", 86400e3],
+  ["h", 3600e3],
+  ["m", 60e3],
+  ["s", 1e3],
+  ["ms", 1],
+];
 
 /* Two units at most: 3h12m. */
 export function span(ms: number): string {
@@ -45,7 +59,10 @@ export function span(ms: number): string {
   return out.join("") || "0s";
 }
 /* All units, for an address: 1m30s. */
-export const exactSpan = (ms: number) => UNITS.map(([unit, size], i) => Math.floor((ms % (UNITS[i - 1]?.[1] ?? Infinity)) / size) + unit).filter((part) => part[0] !== "0").join("");
+export const exactSpan = (ms: number) =>
+  UNITS.map(([unit, size], i) => Math.floor((ms % (UNITS[i - 1]?.[1] ?? Infinity)) / size) + unit)
+    .filter((part) => part[0] !== "0")
+    .join("");
 export function relative(at: string | number): string {
   const ms = new Date(at).getTime() - now();
   return ms > 1000 ? `in ${span(ms)}` : ms > -1000 ? "now" : `${span(-ms)} ago`;

@@ -17,10 +17,21 @@ export interface Alert {
   updatedAt: string;
   generatorURL?: string;
   receivers: { name: string }[];
-  status: { state: "active" | "suppressed" | "unprocessed"; silencedBy: string[]; inhibitedBy: string[]; mutedBy?: string[] };
+  status: {
+    state: "active" | "suppressed" | "unprocessed";
+    silencedBy: string[];
+    inhibitedBy: string[];
+    mutedBy?: string[];
+  };
 }
 
-export interface States { active: number; acknowledged: number; silenced: number; inhibited: number; muted: number }
+export interface States {
+  active: number;
+  acknowledged: number;
+  silenced: number;
+  inhibited: number;
+  muted: number;
+}
 
 export interface Group {
   id: string;
@@ -37,15 +48,44 @@ export interface Group {
   since: string;
   examples: Alert[];
 }
-export interface AlertName { name: string; count: number; active: number; severities: string[]; exampleLabels: Labels[] }
-export type Acks = Record<string, { createdBy: string; comment: string; expiresAt: string; alerts: number }>; // by ID
-export interface Groups { groups: Group[]; totals: States; receivers: string[]; acks: Acks }
-export interface GroupAlerts { alerts: Alert[]; total: number; acknowledgedBy: Record<string, string | undefined>; acks: Acks }
+export interface AlertName {
+  name: string;
+  count: number;
+  active: number;
+  severities: string[];
+  exampleLabels: Labels[];
+}
+export type Acks = Record<
+  string,
+  { createdBy: string; comment: string; expiresAt: string; alerts: number }
+>; // by ID
+export interface Groups {
+  groups: Group[];
+  totals: States;
+  receivers: string[];
+  acks: Acks;
+}
+export interface GroupAlerts {
+  alerts: Alert[];
+  total: number;
+  acknowledgedBy: Record<string, string | undefined>;
+  acks: Acks;
+}
 
-export interface Match { count: number; already: number; states: States; groups: { name: string; count: number }[] }
+export interface Match {
+  count: number;
+  already: number;
+  states: States;
+  groups: { name: string; count: number }[];
+}
 export type Mutes = Record<string, number | undefined>; // by the id of a silence, or the fingerprint of an alert that inhibits
 
-export interface Matcher { name: string; value: string; isRegex: boolean; isEqual: boolean }
+export interface Matcher {
+  name: string;
+  value: string;
+  isRegex: boolean;
+  isEqual: boolean;
+}
 export interface Silence {
   id: string;
   matchers: Matcher[];
@@ -71,9 +111,24 @@ export interface Replica {
   clockMilliseconds?: number;
   heardMilliseconds?: number;
 }
-export interface Cluster { status: string; agree: boolean; replicas: Replica[] }
+export interface Cluster {
+  status: string;
+  agree: boolean;
+  replicas: Replica[];
+}
 
-export interface Event { at: string; kind: string; text: string; ok: boolean; labels: Labels; groupId?: string; error?: string; receiver?: string; node?: string; alertNames?: string[] }
+export interface Event {
+  at: string;
+  kind: string;
+  text: string;
+  ok: boolean;
+  labels: Labels;
+  groupId?: string;
+  error?: string;
+  receiver?: string;
+  node?: string;
+  alertNames?: string[];
+}
 
 export interface AlertmanagerStatus {
   config: { original: string };
@@ -81,7 +136,13 @@ export interface AlertmanagerStatus {
   versionInfo: { version: string; revision: string };
 }
 
-export interface RuleAlert { labels: Labels; annotations: Labels; state: string; activeAt?: string; value: string }
+export interface RuleAlert {
+  labels: Labels;
+  annotations: Labels;
+  state: string;
+  activeAt?: string;
+  value: string;
+}
 export interface Rule {
   type: "alerting" | "recording";
   name: string;
@@ -97,7 +158,12 @@ export interface Rule {
   annotations?: Labels;
   alerts?: RuleAlert[];
 }
-export interface RuleGroup { name: string; file: string; interval: number; rules: Rule[] }
+export interface RuleGroup {
+  name: string;
+  file: string;
+  interval: number;
+  rules: Rule[];
+}
 
 export interface Target {
   discoveredLabels: Labels;
@@ -110,13 +176,40 @@ export interface Target {
   health: "up" | "down" | "unknown";
   scrapeInterval: string;
 }
-export interface RelabelStep { rule: { action: string; source_labels?: string[]; regex: string; target_label?: string; replacement: string }; output: Labels; keep: boolean }
-export interface Targets { activeTargets: Target[]; droppedTargets: { discoveredLabels: Labels; scrapePool?: string }[] }
+export interface RelabelStep {
+  rule: {
+    action: string;
+    source_labels?: string[];
+    regex: string;
+    target_label?: string;
+    replacement: string;
+  };
+  output: Labels;
+  keep: boolean;
+}
+export interface Targets {
+  activeTargets: Target[];
+  droppedTargets: { discoveredLabels: Labels; scrapePool?: string }[];
+}
 
 export type Point = [number, string];
-export interface Histogram { count: string; sum: string; buckets?: [number, string, string, string][] }
-export interface Series { metric: Labels; value?: Point; values?: Point[]; histogram?: [number, Histogram]; histograms?: [number, Histogram][] }
-export interface Exemplar { labels: Labels; value: string; timestamp: number }
+export interface Histogram {
+  count: string;
+  sum: string;
+  buckets?: [number, string, string, string][];
+}
+export interface Series {
+  metric: Labels;
+  value?: Point;
+  values?: Point[];
+  histogram?: [number, Histogram];
+  histograms?: [number, Histogram][];
+}
+export interface Exemplar {
+  labels: Labels;
+  value: string;
+  timestamp: number;
+}
 export type QueryResult =
   | { resultType: "vector" | "matrix"; result: Series[] }
   | { resultType: "scalar" | "string"; result: Point };

@@ -32,12 +32,14 @@ static void work_delete(struct api_call *c)
 {
     const struct api_v1_job *j = c->job;
     struct err err = { 0 };
-    answer_done(c, storage_delete(c->v1->local, j->sets, j->sets_count, j->mint, j->maxt, &err), &err);
+    answer_done(c, storage_delete(c->v1->local, j->sets, j->sets_count, j->mint, j->maxt, &err),
+                &err);
 }
 
 void v1_delete_series(struct api_call *c)
 {
-    if (admin_open(c) && v1_has_match(c) && v1_time_param(c, "start", API_TIME_MIN, &v1_job(c)->mint) &&
+    if (admin_open(c) && v1_has_match(c) &&
+        v1_time_param(c, "start", API_TIME_MIN, &v1_job(c)->mint) &&
         v1_time_param(c, "end", API_TIME_MAX, &c->job->maxt) && v1_match_params(c, V1_MATCH_ANY))
         v1_run_upkeep(c, work_delete);
 }
@@ -68,7 +70,9 @@ void v1_snapshot(struct api_call *c)
     if (!admin_open(c))
         return;
     if (skip.n && !num_parse_bool(skip, &ignored))
-        v1_bad(c, "invalid parameter \"skip_head\": unable to parse boolean: strconv.ParseBool: parsing \"%.*s\": invalid syntax",
+        v1_bad(c,
+               "invalid parameter \"skip_head\": unable to parse boolean: strconv.ParseBool: "
+               "parsing \"%.*s\": invalid syntax",
                STR_ARG(skip));
     else
         v1_run_upkeep(c, work_snapshot);

@@ -50,11 +50,13 @@ bool v1_storage_error(struct api_call *c, const struct err *err)
         return v1_error(c, 503, "timeout", "%s", err->text);
     if (err->code == ERR_UNAVAILABLE)
         return v1_error(c, 500, "unavailable", "%s", err->text);
-    return v1_error(c, 422, "execution", "%s", err->text); /* a damaged block, too: upstream's returnAPIError() */
+    return v1_error(c, 422, "execution", "%s",
+                    err->text); /* a damaged block, too: upstream's returnAPIError() */
 }
 
 /* "warnings":[...] or "infos":[...], at most ten and one line for the rest. */
-static void write_notes(struct buf *out, const char *key, const char *word, const struct str_list *l, struct str extra)
+static void write_notes(struct buf *out, const char *key, const char *word,
+                        const struct str_list *l, struct str extra)
 {
     struct json_writer w;
     size_t n = l ? l->n : 0;
@@ -136,9 +138,9 @@ struct result_body {
     bool is_matrix, truncated, begun;
     size_t n, series, point; /* next to write */
     bool histograms;         /* of the series at hand */
-    const int64_t *times;    /* most series of a range have all its steps: their texts are made once */
-    struct num_lead *leads;  /* of times */
-    struct str stats;        /* text of the stats member, in the request's arena; empty: none */
+    const int64_t *times; /* most series of a range have all its steps: their texts are made once */
+    struct num_lead *leads; /* of times */
+    struct str stats;       /* text of the stats member, in the request's arena; empty: none */
 };
 
 static void write_labels(struct buf *out, struct labels ls)
@@ -212,7 +214,8 @@ static void write_floats(struct result_body *b, const struct promql_series *s, s
         if (!shared)
             make_leads(own, s->t + b->point, n);
         buf_reserve(out, n * NUM_LED_MAX);
-        char *end = num_put_row(out->p + out->n, shared ? shared + b->point : own, s->v + b->point, n);
+        char *end =
+            num_put_row(out->p + out->n, shared ? shared + b->point : own, s->v + b->point, n);
         *end = 0;
         out->n = (size_t)(end - out->p);
         b->point += n;
@@ -260,7 +263,8 @@ static void write_end(struct result_body *b, struct buf *out)
         buf_str(out, b->stats);
     }
     buf_byte(out, '}');
-    write_notes(out, "warnings", "warning", &b->r->warnings, b->truncated ? truncated_text : STR_EMPTY);
+    write_notes(out, "warnings", "warning", &b->r->warnings,
+                b->truncated ? truncated_text : STR_EMPTY);
     write_notes(out, "infos", "info", &b->r->infos, STR_EMPTY);
     buf_byte(out, '}');
 }
@@ -333,9 +337,12 @@ void api_v1_write_stats(struct json_writer *w, const struct api_v1_job *j)
         struct str key;
         double v;
     } timings[] = {
-        { STR("evalTotalTime"), st->eval_s },   { STR("resultSortTime"), st->sort_s },
-        { STR("queryPreparationTime"), st->prepare_s }, { STR("innerEvalTime"), st->inner_s },
-        { STR("execQueueTime"), j->queued_s },  { STR("execTotalTime"), st->eval_s + j->queued_s },
+        { STR("evalTotalTime"), st->eval_s },
+        { STR("resultSortTime"), st->sort_s },
+        { STR("queryPreparationTime"), st->prepare_s },
+        { STR("innerEvalTime"), st->inner_s },
+        { STR("execQueueTime"), j->queued_s },
+        { STR("execTotalTime"), st->eval_s + j->queued_s },
     };
     const struct {
         struct str key;
@@ -378,7 +385,8 @@ static struct str_list with_stats_warning(const struct api_call *c, struct str_l
 {
     struct str *v = arena_alloc_array(c->req->arena, others.n + 1, sizeof *v);
     v[0] = arena_printf(c->req->arena,
-                        "value %s for parameter \"stats\" is deprecated and will be rejected in the next major release, use \"true\" or \"all\"",
+                        "value %s for parameter \"stats\" is deprecated and will be rejected in "
+                        "the next major release, use \"true\" or \"all\"",
                         api_quoted(c->req->arena, c->job->stats));
     for (size_t i = 0; i < others.n; i++)
         v[i + 1] = others.v[i];
@@ -389,7 +397,9 @@ void v1_answer_result(struct api_call *c, struct promql_result *r)
 {
     struct result_body *b = ARENA_NEW(c->req->arena, struct result_body);
     c->job->ran = r->stats;
-    *b = (struct result_body){ .arena = c->req->arena, .r = r, .is_matrix = r->type == PROMQL_MATRIX, .n = r->n };
+    *b = (struct result_body){
+        .arena = c->req->arena, .r = r, .is_matrix = r->type == PROMQL_MATRIX, .n = r->n
+    };
     if (r->type == PROMQL_SCALAR || r->type == PROMQL_STRING)
         b->n = 0;
     if (c->job->limit && b->n > c->job->limit) {
@@ -435,7 +445,8 @@ static bool pull_list(void *arg, struct buf *out, bool *done)
         }
     }
     buf_byte(out, ']');
-    write_notes(out, "warnings", "warning", &b->warnings, b->truncated ? truncated_text : STR_EMPTY);
+    write_notes(out, "warnings", "warning", &b->warnings,
+                b->truncated ? truncated_text : STR_EMPTY);
     buf_byte(out, '}');
     *done = true;
     return true;
@@ -458,13 +469,18 @@ static struct str_list warnings_of(const struct api_call *c)
 void v1_answer_strs(struct api_call *c, struct strs list, bool truncated)
 {
     struct list_body *b = ARENA_NEW(c->req->arena, struct list_body);
-    *b = (struct list_body){ .texts = list, .n = list.n, .truncated = truncated, .warnings = warnings_of(c) };
+    *b = (struct list_body){
+        .texts = list, .n = list.n, .truncated = truncated, .warnings = warnings_of(c)
+    };
     api_answer_pull(c, pull_list, b, end_list);
 }
 
-void v1_answer_series(struct api_call *c, struct labels *v, size_t n, bool truncated, struct arena *take)
+void v1_answer_series(struct api_call *c, struct labels *v, size_t n, bool truncated,
+                      struct arena *take)
 {
     struct list_body *b = ARENA_NEW(c->req->arena, struct list_body);
-    *b = (struct list_body){ .series = v, .n = n, .truncated = truncated, .warnings = warnings_of(c), .arena = take };
+    *b = (struct list_body){
+        .series = v, .n = n, .truncated = truncated, .warnings = warnings_of(c), .arena = take
+    };
     api_answer_pull(c, pull_list, b, end_list);
 }

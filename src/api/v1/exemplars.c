@@ -35,7 +35,8 @@ static void write_series(struct json_writer *w, const struct exemplar_series *s)
     jw_object_end(w);
 }
 
-static bool answer(struct api_call *c, struct querier *q, const struct selectors *s, struct err *err)
+static bool answer(struct api_call *c, struct querier *q, const struct selectors *s,
+                   struct err *err)
 {
     struct exemplar_series *v;
     struct buf json = { 0 };
@@ -79,7 +80,8 @@ static void work_exemplars(struct api_call *c)
 void v1_query_exemplars(struct api_call *c)
 {
     struct api_v1_job *j = v1_job(c);
-    if (!v1_time_param(c, "start", API_TIME_MIN, &j->mint) || !v1_time_param(c, "end", API_TIME_MAX, &j->maxt))
+    if (!v1_time_param(c, "start", API_TIME_MIN, &j->mint) ||
+        !v1_time_param(c, "end", API_TIME_MAX, &j->maxt))
         return;
     if (j->maxt < j->mint)
         v1_bad(c, "end timestamp must not be before start timestamp");

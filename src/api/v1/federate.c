@@ -18,7 +18,8 @@ struct newest_list {
 };
 
 /* Its last sample, unless that says that the series has ended. */
-static void take_newest(struct newest_list *all, struct arena *keep, struct labels labels, const struct columns *c)
+static void take_newest(struct newest_list *all, struct arena *keep, struct labels labels,
+                        const struct columns *c)
 {
     bool is_float = c->n && (c->hn == 0 || c->t[c->n - 1] > c->ht[c->hn - 1]);
     struct newest x = { .labels = labels };
@@ -45,11 +46,15 @@ static bool gather(struct api_call *c, struct querier *q, struct newest_list *al
     for (size_t i = 0; ok && i < c->job->sets_count; i++) {
         struct series_set *set;
         struct series *s = NULL;
-        ok = v1_hold(c, q->arena->used_bytes, err) && querier_select(q, &c->job->sets[i], NULL, &set, err);
+        ok = v1_hold(c, q->arena->used_bytes, err) &&
+             querier_select(q, &c->job->sets[i], NULL, &set, err);
         while (ok && (ok = series_set_next(set, &s, err)) && s) {
             columns_reset(&columns);
-            ok = (q->arena->used_bytes <= max || err_set(err, ERR_LIMIT, "more than %zu bytes of series; use narrower selectors", max)) &&
-                 v1_hold(c, q->arena->used_bytes, err) && series_read(s, q->mint, q->maxt, &columns, err);
+            ok = (q->arena->used_bytes <= max ||
+                  err_set(err, ERR_LIMIT, "more than %zu bytes of series; use narrower selectors",
+                          max)) &&
+                 v1_hold(c, q->arena->used_bytes, err) &&
+                 series_read(s, q->mint, q->maxt, &columns, err);
             if (ok)
                 take_newest(all, q->arena, s->labels, &columns);
         }
@@ -62,7 +67,8 @@ static bool gather(struct api_call *c, struct querier *q, struct newest_list *al
 static int newest_order(const void *a, const void *b)
 {
     const struct newest *x = a, *y = b;
-    int order = str_cmp(labels_get(x->labels, STR("__name__")), labels_get(y->labels, STR("__name__")));
+    int order =
+        str_cmp(labels_get(x->labels, STR("__name__")), labels_get(y->labels, STR("__name__")));
     return order ? order : labels_cmp_prometheus(x->labels, y->labels);
 }
 
@@ -81,7 +87,8 @@ static struct labels labels_outside(struct label *v, struct labels own, struct l
 
 static struct labels external_labels(const struct api_call *c)
 {
-    struct labels external = c->config ? c->config->global.prometheus.external : (struct labels){ 0 };
+    struct labels external =
+        c->config ? c->config->global.prometheus.external : (struct labels){ 0 };
     if (labels_has(external, STR("instance")))
         return external;
     struct label *v = arena_alloc_array(c->req->arena, external.n + 1, sizeof *v);
@@ -97,7 +104,8 @@ static struct labels external_labels(const struct api_call *c)
 static void write_all(struct api_call *c, struct newest_list *all, struct arena *scratch)
 {
     struct expfmt_samples w = { .out = &c->res->body,
-                                .choice = expfmt_negotiate_samples(http_request_header(c->req, STR("Accept"))) };
+                                .choice = expfmt_negotiate_samples(
+                                    http_request_header(c->req, STR("Accept"))) };
     const struct labels external = external_labels(c);
     mem_sort(all->v, all->n, sizeof *all->v, newest_order);
     size_t capacity = 0;
@@ -108,7 +116,8 @@ static void write_all(struct api_call *c, struct newest_list *all, struct arena 
         const struct newest *x = &all->v[i];
         if (i && labels_eq(x->labels, x[-1].labels))
             continue; /* several selectors asked for it */
-        struct expfmt_sample s = { labels_get(x->labels, STR("__name__")), labels_outside(v, x->labels, external), x->t, x->v, x->h };
+        struct expfmt_sample s = { labels_get(x->labels, STR("__name__")),
+                                   labels_outside(v, x->labels, external), x->t, x->v, x->h };
         expfmt_samples_put(&w, &s);
     }
     expfmt_samples_end(&w);
@@ -149,7 +158,9 @@ void api_v1_federate(struct api_call *c)
         return;
     }
     if (c->params.fault.n) {
-        api_answer_error(c, 400, arena_printf(c->req->arena, "error parsing form values: %.*s", STR_ARG(c->params.fault)));
+        api_answer_error(c, 400,
+                         arena_printf(c->req->arena, "error parsing form values: %.*s",
+                                      STR_ARG(c->params.fault)));
         return;
     }
     size_t effort = 0;

@@ -22,7 +22,8 @@ static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *o
     size_t limit = j->limit ? j->limit + 1 : 0, capacity = 0;
     for (size_t i = 0; i == 0 || i < j->sets_count; i++) {
         const struct matchers *ms = j->sets_count ? &j->sets[i] : NULL;
-        if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err) : querier_label_names(q, ms, limit, &part, err)) ||
+        if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err)
+                         : querier_label_names(q, ms, limit, &part, err)) ||
             !v1_hold(c, q->arena->used_bytes, err))
             return false;
         ARENA_RESERVE(q->arena, all.v, capacity, all.n + part.n);
@@ -31,7 +32,9 @@ static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *o
     }
     if (j->sets_count > 1)
         str_sort(all.v, all.n);
-    *out = (struct strs){ arena_alloc_array(c->req->arena, limit && limit < all.n ? limit : all.n, sizeof *out->v), 0 };
+    *out = (struct strs){
+        arena_alloc_array(c->req->arena, limit && limit < all.n ? limit : all.n, sizeof *out->v), 0
+    };
     for (size_t i = 0; i < all.n && (limit == 0 || out->n < limit); i++)
         if (i == 0 || !str_eq(all.v[i], all.v[i - 1]))
             out->v[out->n++] = arena_str(c->req->arena, all.v[i]);
@@ -124,16 +127,21 @@ struct series_list {
     struct labels *v;
     size_t n, capacity;
 };
-static bool list_of_series(struct api_call *c, struct querier *q, struct arena *keep, struct series_list *all, struct err *err)
+static bool list_of_series(struct api_call *c, struct querier *q, struct arena *keep,
+                           struct series_list *all, struct err *err)
 {
     for (size_t i = 0; i < c->job->sets_count; i++) {
-        const struct select_hints hints = { .limit = c->job->limit ? c->job->limit + 1 : 0, .function = STR("series") };
+        const struct select_hints hints = { .limit = c->job->limit ? c->job->limit + 1 : 0,
+                                            .function = STR("series") };
         struct series_set *set;
         struct series *s;
-        bool ok = v1_hold(c, keep->used_bytes, err) && querier_select(q, &c->job->sets[i], &hints, &set, err);
+        bool ok = v1_hold(c, keep->used_bytes, err) &&
+                  querier_select(q, &c->job->sets[i], &hints, &set, err);
         while (ok && (ok = series_set_next(set, &s, err)) && s) {
             if (keep->used_bytes > v1_memory_max(c))
-                return err_set(err, ERR_LIMIT, "more than %zu bytes of series; use limit or narrower selectors", v1_memory_max(c));
+                return err_set(err, ERR_LIMIT,
+                               "more than %zu bytes of series; use limit or narrower selectors",
+                               v1_memory_max(c));
             MEM_RESERVE(all->v, all->capacity, all->n + 1);
             all->v[all->n++] = labels_copy(keep, s->labels);
             ok = v1_hold(c, keep->used_bytes + all->n * sizeof *all->v, err);

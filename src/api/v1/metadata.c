@@ -30,7 +30,8 @@ struct family {
 /* Series of histograms and summaries are named after parts of the family. */
 static struct str family_name(struct str series, enum series_type type)
 {
-    static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum") };
+    static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"),
+                                           STR_INIT("_sum") };
     if (type != SERIES_TYPE_HISTOGRAM && type != SERIES_GAUGE_HISTOGRAM && type != SERIES_SUMMARY)
         return series;
     for (size_t i = 0; i < ARRAY_LEN(suffixes); i++)
@@ -50,10 +51,12 @@ static void add_metadata(struct families *f, struct str name, const struct serie
         f->order[f->n++] = of;
     }
     for (size_t i = 0; i < of->n; i++)
-        if (of->rows[i].type == m->type && str_eq(of->rows[i].unit, m->unit) && str_eq(of->rows[i].help, m->help))
+        if (of->rows[i].type == m->type && str_eq(of->rows[i].unit, m->unit) &&
+            str_eq(of->rows[i].help, m->help))
             return;
     ARENA_RESERVE(f->arena, of->rows, of->capacity, of->n + 1);
-    of->rows[of->n++] = (struct series_metadata){ m->type, arena_str(f->arena, m->unit), arena_str(f->arena, m->help) };
+    of->rows[of->n++] = (struct series_metadata){ m->type, arena_str(f->arena, m->unit),
+                                                  arena_str(f->arena, m->help) };
 }
 
 static void add_target_metadata(void *arg, const struct target_metadata *m)
@@ -79,13 +82,15 @@ static bool collect_families(struct families *f, struct err *err)
     struct matcher named = { .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
     const struct matchers ms = { &named, 1 };
     const wall_ms now = wire_time_to_ms(c->now);
-    if (!storage_querier(c->v1->local, f->arena, now - METADATA_AGE_MS, now + METADATA_AGE_MS, &q, err))
+    if (!storage_querier(c->v1->local, f->arena, now - METADATA_AGE_MS, now + METADATA_AGE_MS, &q,
+                         err))
         return false;
     bool ok = querier_select(q, &ms, NULL, &set, err);
     while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_hold(c, 0, err))) {
         struct series_metadata m;
         struct str name = labels_get(s->labels, STR("__name__"));
-        if (querier_metadata(q, s->labels, &m) && (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))
+        if (querier_metadata(q, s->labels, &m) &&
+            (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))
             add_metadata(f, family_name(name, m.type), &m);
     }
     querier_close(q);
@@ -106,7 +111,9 @@ static void answer_families(struct api_call *c, const struct families *f)
     for (size_t i = 0; i < f->n && i < c->job->limit; i++) {
         const struct family *of = f->order[i];
         jw_key_array(&w, of->name);
-        for (size_t k = 0; k < of->n && (c->job->per_metric_limit <= 0 || (int64_t)k < c->job->per_metric_limit); k++) {
+        for (size_t k = 0;
+             k < of->n && (c->job->per_metric_limit <= 0 || (int64_t)k < c->job->per_metric_limit);
+             k++) {
             jw_object(&w);
             jw_kv(&w, STR("type"), series_type_text(of->rows[k].type));
             jw_kv(&w, STR("unit"), of->rows[k].unit);
@@ -141,7 +148,8 @@ void v1_metadata(struct api_call *c)
 {
     int64_t limit;
     struct api_v1_job *j = v1_job(c);
-    if (!number_param(c, "limit", &limit) || !number_param(c, "limit_per_metric", &j->per_metric_limit))
+    if (!number_param(c, "limit", &limit) ||
+        !number_param(c, "limit_per_metric", &j->per_metric_limit))
         return;
     j->limit = limit < 0 ? SIZE_MAX : (size_t)limit;
     j->label = v1_param(c, "metric");

@@ -34,7 +34,9 @@ void v1_notifications(struct api_call *c)
     v1_begin(c, &w);
     jw_array(&w);
     if (c->v1->is_starting)
-        write_notification(&w, STR("Prometheus is starting and replaying the write-ahead log (WAL)."), c->v1->started);
+        write_notification(&w,
+                           STR("Prometheus is starting and replaying the write-ahead log (WAL)."),
+                           c->v1->started);
     if (failed)
         write_notification(&w, STR("Configuration reload has failed."), wire_time_from_ms(failed));
     jw_array_end(&w);

@@ -1,7 +1,8 @@
 /* GET /api/v1/openapi.yaml: the table of routes as an OpenAPI 3.1 document, for tools that make clients of it. */
 #include "api/v1/v1_int.h"
 
-#define NOTE(methods, path, handler, flags, summary, params) { { (methods), (path) }, (flags), (summary), (params) },
+#define NOTE(methods, path, handler, flags, summary, params)                                       \
+    { { (methods), (path) }, (flags), (summary), (params) },
 static const struct note {
     struct http_route at;
     unsigned flags;
@@ -9,15 +10,17 @@ static const struct note {
 } notes[] = { V1_ROUTES(NOTE) };
 
 #define COUNT "{type: integer, minimum: 0}"
-#define TIME "{type: [string, number], description: RFC 3339 or Unix seconds}"
-#define SPAN "{type: [string, number], description: \"5m or seconds\"}"
+#define TIME  "{type: [string, number], description: RFC 3339 or Unix seconds}"
+#define SPAN  "{type: [string, number], description: \"5m or seconds\"}"
 static const struct {
     struct str param;
     const char *schema;
 } schemas[] = {
-    { STR("limit"), COUNT }, { STR("limit_per_metric"), COUNT }, { STR("group_limit"), COUNT },
-    { STR("time"), TIME },   { STR("start"), TIME },             { STR("end"), TIME },
-    { STR("step"), SPAN },   { STR("timeout"), SPAN },           { STR("lookback_delta"), SPAN },
+    { STR("limit"), COUNT },         { STR("limit_per_metric"), COUNT },
+    { STR("group_limit"), COUNT },   { STR("time"), TIME },
+    { STR("start"), TIME },          { STR("end"), TIME },
+    { STR("step"), SPAN },           { STR("timeout"), SPAN },
+    { STR("lookback_delta"), SPAN },
 };
 
 static const char *schema_of(struct str param)
@@ -28,10 +31,11 @@ static const char *schema_of(struct str param)
     return str_ends(param, STR("[]")) ? "{type: array, items: {type: string}}" : "{type: string}";
 }
 
-static void write_param(struct buf *out, struct str name, const char *in, bool required, const char *schema)
+static void write_param(struct buf *out, struct str name, const char *in, bool required,
+                        const char *schema)
 {
-    buf_printf(out, "        - {name: '%.*s', in: %s, required: %s, schema: %s}\n", STR_ARG(name), in, required ? "true" : "false",
-               schema);
+    buf_printf(out, "        - {name: '%.*s', in: %s, required: %s, schema: %s}\n", STR_ARG(name),
+               in, required ? "true" : "false", schema);
 }
 
 /* Of "/label/:name/values", {name} in the path, or as a parameter. */
@@ -48,7 +52,8 @@ static void write_path(struct buf *out, struct str pattern, bool as_params)
     }
 }
 
-static void write_method(struct buf *out, struct str method, struct str pattern, const char *summary, struct str params)
+static void write_method(struct buf *out, struct str method, struct str pattern,
+                         const char *summary, struct str params)
 {
     struct str name;
     buf_c(out, "    ");
@@ -79,16 +84,22 @@ static void write_route(struct buf *out, const struct note *n)
 void v1_openapi(struct api_call *c)
 {
     struct buf out = { 0 };
-    buf_printf(&out, "openapi: 3.1.0\ninfo: {title: Prometheus API, version: '%s'}\nservers: [{url: '%.*s'}]\npaths:\n", TOCSIN_VERSION,
-               STR_ARG(c->base));
+    buf_printf(&out,
+               "openapi: 3.1.0\ninfo: {title: Prometheus API, version: '%s'}\nservers: [{url: "
+               "'%.*s'}]\npaths:\n",
+               TOCSIN_VERSION, STR_ARG(c->base));
     for (size_t i = 0; i < ARRAY_LEN(notes); i++)
         if (v1_is_served(c->v1, notes[i].flags))
             write_route(&out, &notes[i]);
-    buf_c(&out, "components:\n  responses:\n    answer:\n      description: The answer or an error\n      content:\n"
-                "        application/json:\n          schema:\n            type: object\n            required: [status]\n"
-                "            properties:\n              status: {type: string, enum: [success, error]}\n              data: {}\n"
+    buf_c(&out, "components:\n  responses:\n    answer:\n      description: The answer or an "
+                "error\n      content:\n"
+                "        application/json:\n          schema:\n            type: object\n          "
+                "  required: [status]\n"
+                "            properties:\n              status: {type: string, enum: [success, "
+                "error]}\n              data: {}\n"
                 "              errorType: {type: string}\n              error: {type: string}\n"
-                "              warnings: {type: array, items: {type: string}}\n              infos: {type: array, items: {type: string}}\n");
+                "              warnings: {type: array, items: {type: string}}\n              "
+                "infos: {type: array, items: {type: string}}\n");
     http_response_text(c->res, 200, STR("application/yaml; charset=utf-8"), buf_view(&out));
     http_response_header(c->res, STR("Cache-Control"), STR("no-cache, no-store, must-revalidate"));
     buf_deinit(&out);

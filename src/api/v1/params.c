@@ -14,7 +14,8 @@ struct str v1_param(const struct api_call *c, const char *name)
 
 bool v1_form_valid(struct api_call *c)
 {
-    return c->params.fault.n == 0 || v1_bad(c, "error parsing form values: %.*s", STR_ARG(c->params.fault));
+    return c->params.fault.n == 0 ||
+           v1_bad(c, "error parsing form values: %.*s", STR_ARG(c->params.fault));
 }
 
 bool v1_time_param(struct api_call *c, const char *name, int64_t fallback, int64_t *ms)
@@ -22,21 +23,25 @@ bool v1_time_param(struct api_call *c, const char *name, int64_t fallback, int64
     struct str s = v1_param(c, name);
     *ms = fallback;
     return s.n == 0 || api_time_parse(s, ms) ||
-           v1_bad(c, "invalid parameter \"%s\": invalid time value for '%s': cannot parse %s to a valid timestamp", name, name,
-                  api_quoted(c->req->arena, s));
+           v1_bad(c,
+                  "invalid parameter \"%s\": invalid time value for '%s': cannot parse %s to a "
+                  "valid timestamp",
+                  name, name, api_quoted(c->req->arena, s));
 }
 
 bool v1_needed_time_param(struct api_call *c, const char *name, int64_t *ms)
 {
     struct str s = v1_param(c, name);
     return api_time_parse(s, ms) ||
-           v1_bad(c, "invalid parameter \"%s\": cannot parse %s to a valid timestamp", name, api_quoted(c->req->arena, s));
+           v1_bad(c, "invalid parameter \"%s\": cannot parse %s to a valid timestamp", name,
+                  api_quoted(c->req->arena, s));
 }
 
 bool v1_duration_param(struct api_call *c, const char *name, int64_t *ms)
 {
     struct err err = { 0 };
-    return api_duration_parse(v1_param(c, name), ms, &err) || v1_bad(c, "invalid parameter \"%s\": %s", name, err.text);
+    return api_duration_parse(v1_param(c, name), ms, &err) ||
+           v1_bad(c, "invalid parameter \"%s\": %s", name, err.text);
 }
 
 bool v1_limit_param(struct api_call *c, size_t *limit)
@@ -47,7 +52,8 @@ bool v1_limit_param(struct api_call *c, size_t *limit)
     if (s.n == 0)
         return true;
     if (!num_parse_i64(s, 10, &v))
-        return v1_bad(c, "invalid parameter \"limit\": strconv.Atoi: parsing %s: invalid syntax", api_quoted(c->req->arena, s));
+        return v1_bad(c, "invalid parameter \"limit\": strconv.Atoi: parsing %s: invalid syntax",
+                      api_quoted(c->req->arena, s));
     if (v < 0)
         return v1_bad(c, "invalid parameter \"limit\": limit must be non-negative");
     *limit = (size_t)v;
@@ -79,14 +85,16 @@ bool v1_match_params(struct api_call *c, enum v1_match how)
         if (!v1_add_selector(c, texts.v[i], &effort, &err))
             return v1_bad(c, "%s%s", before_errors, err.text);
         if (how != V1_MATCH_ANY && matchers_match(&j->sets[i], (struct labels){ 0 }))
-            return v1_bad(c, "%smatch[] must contain at least one non-empty matcher", before_errors);
+            return v1_bad(c, "%smatch[] must contain at least one non-empty matcher",
+                          before_errors);
     }
     return true;
 }
 
 bool v1_has_match(struct api_call *c)
 {
-    return v1_form_valid(c) && (http_param_has(&c->params, STR("match[]")) || v1_bad(c, "no match[] parameter provided"));
+    return v1_form_valid(c) && (http_param_has(&c->params, STR("match[]")) ||
+                                v1_bad(c, "no match[] parameter provided"));
 }
 
 struct api_v1_job *v1_job(struct api_call *c)

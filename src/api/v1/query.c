@@ -67,8 +67,9 @@ static void work_query(struct api_call *c)
 void v1_query(struct api_call *c)
 {
     struct api_v1_job *j = v1_job(c);
-    if (!v1_limit_param(c, &j->limit) || !v1_time_param(c, "time", wire_time_to_ms(c->now), &j->run.start_ms) ||
-        !query_options(c) || !v1_query_param(c, BAD_QUERY))
+    if (!v1_limit_param(c, &j->limit) ||
+        !v1_time_param(c, "time", wire_time_to_ms(c->now), &j->run.start_ms) || !query_options(c) ||
+        !v1_query_param(c, BAD_QUERY))
         return;
     j->run.end_ms = j->run.start_ms;
     v1_run(c, work_query);
@@ -86,10 +87,12 @@ static bool range_params(struct api_call *c)
     if (!v1_duration_param(c, "step", &r->step_ms))
         return false;
     if (r->step_ms <= 0)
-        return v1_bad(c, "invalid parameter \"step\": zero or negative query resolution step widths are not accepted. Try a "
+        return v1_bad(c, "invalid parameter \"step\": zero or negative query resolution step "
+                         "widths are not accepted. Try a "
                          "positive integer");
     if ((r->end_ms - r->start_ms) / r->step_ms > PROMQL_STEPS_MAX)
-        return v1_bad(c, "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution "
+        return v1_bad(c, "exceeded maximum resolution of 11,000 points per timeseries. Try "
+                         "decreasing the query resolution "
                          "(?step=XX)");
     r->is_range = true;
     return true;
@@ -103,7 +106,9 @@ void v1_query_range(struct api_call *c)
     if (type == PROMQL_SCALAR || type == PROMQL_VECTOR)
         v1_run(c, work_query);
     else
-        v1_bad(c, BAD_QUERY "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
+        v1_bad(c,
+               BAD_QUERY
+               "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
                STR_ARG(promql_type_documented(type)));
 }
 
@@ -111,7 +116,9 @@ void v1_format_query(struct api_call *c)
 {
     if (!v1_query_param(c, BAD_QUERY))
         return;
-    struct buf text = { .limit_bytes = 8 * PROMQL_TEXT_MAX }; /* indentation can make hundreds of times the query */
+    struct buf text = {
+        .limit_bytes = 8 * PROMQL_TEXT_MAX
+    }; /* indentation can make hundreds of times the query */
     struct json_writer w;
     promql_print_pretty(&text, promql_root(c->job->expr));
     if (text.overflow) {

@@ -1,9 +1,9 @@
 /* Remote read, served: the storage here only, not what this server itself reads from others. */
+#include "remote/read.h"
 #include "api/v1/v1_int.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "config/config.h"
-#include "remote/read.h"
 #include "wire/snappy.h"
 
 enum { PIECE_BYTES = 64 * 1024 };
@@ -68,7 +68,8 @@ static void end_whole(void *arg)
     mem_free(w);
 }
 
-static void answer_samples(struct api_call *c, struct read_request *q, const struct read_source *from)
+static void answer_samples(struct api_call *c, struct read_request *q,
+                           const struct read_source *from)
 {
     struct whole *w = MEM_NEW(struct whole);
     struct read_source watched = *from;
@@ -100,7 +101,8 @@ static void work(struct api_call *c)
     struct buf message = { 0 };
     struct err err = { 0 };
     struct read_request q;
-    const struct read_source from = { .storage = c->v1->local, .external = c->config->global.prometheus.external };
+    const struct read_source from = { .storage = c->v1->local,
+                                      .external = c->config->global.prometheus.external };
     arena_init(&s->arena, ARENA_NO_LIMIT);
     bool ok = snappy_decode(c->req->body, REMOTE_READ_REQUEST_BYTES_MAX, &message, &err) &&
               read_request_parse(&s->arena, arena_str(&s->arena, buf_view(&message)), &q, &err);
@@ -108,7 +110,9 @@ static void work(struct api_call *c)
     if (ok && q.streamed && !c->v1->is_agent) {
         s->stream = read_stream_new(&q, &from, c->v1->read_frame_bytes);
         s->config = config_retain(c->config);
-        http_response_set_header(c->res, STR("Content-Type"), STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"));
+        http_response_set_header(
+            c->res, STR("Content-Type"),
+            STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"));
         api_answer_pull(c, pull, s, end);
         return;
     }

@@ -21,18 +21,27 @@ static bool is_local(struct str path)
 
 static void work(struct api_call *c)
 {
-    struct api_v1_ruler_ask q = { .space = http_route_param(&c->route, STR("namespace")), .group = http_route_param(&c->route, STR("group")),
+    struct api_v1_ruler_ask q = { .space = http_route_param(&c->route, STR("namespace")),
+                                  .group = http_route_param(&c->route, STR("group")),
                                   .body = c->req->body };
     struct buf yaml = { 0 };
     struct err err = { 0 };
-    q.what = str_eq(c->req->method, STR("POST")) ? RULER_SET : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE : RULER_READ;
+    q.what = str_eq(c->req->method, STR("POST"))     ? RULER_SET
+             : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE
+                                                     : RULER_READ;
     if (!c->v1->client_rules(c->v1->client_rules_arg, &q, &yaml, &err)) {
-        api_answer_error(c, err.code == ERR_NOT_FOUND ? 404 : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400 : 500, err_text(&err));
+        api_answer_error(c,
+                         err.code == ERR_NOT_FOUND                          ? 404
+                         : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400
+                                                                            : 500,
+                         err_text(&err));
     } else if (q.what == RULER_READ) {
         http_response_text(c->res, 200, STR("application/yaml"), buf_view(&yaml));
         api_finish(c);
     } else {
-        api_answer_json(c, 202, STR("{\"status\":\"success\",\"data\":null,\"errorType\":\"\",\"error\":\"\"}"));
+        api_answer_json(
+            c, 202,
+            STR("{\"status\":\"success\",\"data\":null,\"errorType\":\"\",\"error\":\"\"}"));
     }
     buf_deinit(&yaml);
 }
@@ -40,11 +49,13 @@ static void work(struct api_call *c)
 /* Rules come as any media type, so a browser posts them without asking first. It says for whom: over TLS in so many words, else by Origin. */
 static bool is_for_another_site(const struct http_request *req)
 {
-    struct str site = http_request_header(req, STR("Sec-Fetch-Site")), origin = http_request_header(req, STR("Origin"));
+    struct str site = http_request_header(req, STR("Sec-Fetch-Site")),
+               origin = http_request_header(req, STR("Origin"));
     if (site.n)
         return !str_eq(site, STR("same-origin")) && !str_eq(site, STR("none"));
     size_t at = str_find(origin, STR("://"));
-    return origin.n && (at == STR_NPOS || !str_eq_nocase(str_from(origin, at + strlen("://")), http_request_header(req, STR("Host"))));
+    return origin.n && (at == STR_NPOS || !str_eq_nocase(str_from(origin, at + strlen("://")),
+                                                         http_request_header(req, STR("Host"))));
 }
 
 void v1_ruler(struct api_call *c)
@@ -55,7 +66,8 @@ void v1_ruler(struct api_call *c)
     }
     for (size_t i = 0; i < c->route.params_count; i++) {
         if (!is_local(c->route.params[i].value)) {
-            v1_error(c, 500, "server_error", "invalid %s: path traversal not allowed", i ? "groupname" : "namespace");
+            v1_error(c, 500, "server_error", "invalid %s: path traversal not allowed",
+                     i ? "groupname" : "namespace");
             return;
         }
     }

@@ -52,7 +52,8 @@ static void write_strategy(struct json_writer *w, const struct rules_body *b)
         jw_kv(w, STR("partialResponseStrategy"), b->partial ? STR("WARN") : STR("ABORT"));
 }
 
-static void write_alert(struct json_writer *w, const struct rules_body *b, const struct rule_alert *a)
+static void write_alert(struct json_writer *w, const struct rules_body *b,
+                        const struct rule_alert *a)
 {
     struct buf value = { 0 };
     num_write_f64(&value, a->value, 'e', -1);
@@ -69,7 +70,8 @@ static void write_alert(struct json_writer *w, const struct rules_body *b, const
     buf_deinit(&value);
 }
 
-static void write_alerts(struct json_writer *w, const struct rules_body *b, const struct rule_view *r)
+static void write_alerts(struct json_writer *w, const struct rules_body *b,
+                         const struct rule_view *r)
 {
     for (size_t i = 0; i < r->alerts_count; i++)
         if (r->alerts[i]->state != RULE_INACTIVE)
@@ -233,7 +235,9 @@ static struct str token_of(const struct rule_group *g, struct buf *b)
 /* The next group, if anything of it is left. False: the page is full, and this one is the first of the next. */
 static bool write_group(struct rules_body *b, struct rule_group *g)
 {
-    const struct rule_reader reader = { .arg = b, .group = on_group, .rule = b->alerts_only ? on_alerts : on_rule };
+    const struct rule_reader reader = { .arg = b,
+                                        .group = on_group,
+                                        .rule = b->alerts_only ? on_alerts : on_rule };
     struct json_writer before = b->w;
     size_t length = before.out->n;
     if (!b->alerts_only && (!is_asked(b->filter.params, STR("rule_group[]"), rule_group_name(g)) ||
@@ -267,7 +271,10 @@ static bool pull(void *arg, struct buf *out, bool *done)
     size_t n = b->groups ? b->groups->n : 0;
     bool goes_on = true;
     if (!b->begun) {
-        buf_printf(out, "{\"status\":\"success\",\"data\":{\"%s\":[", !b->alerts_only ? "groups" : b->ruler ? "Alerts" : "alerts");
+        buf_printf(out, "{\"status\":\"success\",\"data\":{\"%s\":[",
+                   !b->alerts_only ? "groups"
+                   : b->ruler      ? "Alerts"
+                                   : "alerts");
         json_writer_init(&b->w, out);
         b->begun = true;
     }
@@ -285,7 +292,8 @@ static bool pull(void *arg, struct buf *out, bool *done)
     buf_byte(out, ']');
     if (!goes_on) {
         struct buf token = { 0 };
-        buf_printf(out, ",\"groupNextToken\":\"%.*s\"", STR_ARG(token_of(b->groups->v[b->at], &token)));
+        buf_printf(out, ",\"groupNextToken\":\"%.*s\"",
+                   STR_ARG(token_of(b->groups->v[b->at], &token)));
         buf_deinit(&token);
     }
     buf_c(out, "}}");
@@ -327,17 +335,23 @@ static bool type_param(struct api_call *c, unsigned *types)
     struct str s = arena_lower(c->req->arena, v1_param(c, "type"));
     if (c->v1->ruler && str_eq(s, STR("all")))
         s = STR_EMPTY;
-    *types = str_eq(s, STR("alert")) ? SHOW_ALERTING : str_eq(s, STR("record")) ? SHOW_RECORDING : SHOW_ALERTING | SHOW_RECORDING;
+    *types = str_eq(s, STR("alert"))    ? SHOW_ALERTING
+             : str_eq(s, STR("record")) ? SHOW_RECORDING
+                                        : SHOW_ALERTING | SHOW_RECORDING;
     return s.n == 0 || *types != (SHOW_ALERTING | SHOW_RECORDING) ||
-           v1_bad(c, "invalid parameter \"type\": not supported value %s", api_quoted(c->req->arena, s));
+           v1_bad(c, "invalid parameter \"type\": not supported value %s",
+                  api_quoted(c->req->arena, s));
 }
 
 static bool exclude_alerts_param(struct api_call *c, bool *out)
 {
     struct str s = arena_lower(c->req->arena, v1_param(c, "exclude_alerts"));
     return s.n == 0 || num_parse_bool(s, out) ||
-           v1_bad(c, "invalid parameter \"exclude_alerts\": error converting exclude_alerts: strconv.ParseBool: parsing "
-                     "\"%.*s\": invalid syntax", STR_ARG(s));
+           v1_bad(c,
+                  "invalid parameter \"exclude_alerts\": error converting exclude_alerts: "
+                  "strconv.ParseBool: parsing "
+                  "\"%.*s\": invalid syntax",
+                  STR_ARG(s));
 }
 
 /* Where the page begins and how long it is. The groups are b's only if all is well. */
@@ -347,13 +361,18 @@ static bool page_params(struct api_call *c, struct rules_body *b)
     struct buf other = { 0 };
     int64_t v = 0;
     if (token.n && limit.n == 0)
-        return v1_bad(c, "invalid parameter \"group_next_token\": group_limit needs to be present in order to paginate over "
+        return v1_bad(c, "invalid parameter \"group_next_token\": group_limit needs to be present "
+                         "in order to paginate over "
                          "the groups");
     if (limit.n && (!num_parse_i64(limit, 10, &v) || v > INT32_MAX || v < INT32_MIN))
-        return v1_bad(c, "invalid parameter \"group_limit\": group_limit needs to be a valid number: strconv.ParseInt: parsing "
-                         "\"%.*s\": %s", STR_ARG(limit), v ? "value out of range" : "invalid syntax");
+        return v1_bad(c,
+                      "invalid parameter \"group_limit\": group_limit needs to be a valid number: "
+                      "strconv.ParseInt: parsing "
+                      "\"%.*s\": %s",
+                      STR_ARG(limit), v ? "value out of range" : "invalid syntax");
     if (limit.n && v <= 0)
-        return v1_bad(c, "invalid parameter \"group_limit\": group_limit needs to be greater than 0");
+        return v1_bad(c,
+                      "invalid parameter \"group_limit\": group_limit needs to be greater than 0");
     b->limit = (size_t)v;
     b->groups = groups_now(c);
     size_t n = b->groups ? b->groups->n : 0;
@@ -363,7 +382,9 @@ static bool page_params(struct api_call *c, struct rules_body *b)
     if (token.n == 0 || b->at < n)
         return true;
     rule_list_release(b->groups);
-    return v1_bad(c, "invalid parameter \"group_next_token\": invalid group_next_token '%.*s'. were rule groups changed?",
+    return v1_bad(c,
+                  "invalid parameter \"group_next_token\": invalid group_next_token '%.*s'. were "
+                  "rule groups changed?",
                   STR_ARG(token));
 }
 
@@ -371,12 +392,14 @@ void v1_rules(struct api_call *c)
 {
     struct rules_body *b = body_new(c);
     b->filter.params = &c->params;
-    if (!v1_form_valid(c) || !v1_match_params(c, V1_MATCH_PLAIN) || !type_param(c, &b->filter.types) ||
-        !exclude_alerts_param(c, &b->filter.no_alerts) || !page_params(c, b))
+    if (!v1_form_valid(c) || !v1_match_params(c, V1_MATCH_PLAIN) ||
+        !type_param(c, &b->filter.types) || !exclude_alerts_param(c, &b->filter.no_alerts) ||
+        !page_params(c, b))
         return;
     const struct matchers *sets = c->job->sets;
     const size_t n = c->job->sets_count;
-    b->keeps_empty = b->ruler && n == 0 && !v1_param(c, "rule_name[]").n && !v1_param(c, "rule_group[]").n && !v1_param(c, "file[]").n;
+    b->keeps_empty = b->ruler && n == 0 && !v1_param(c, "rule_name[]").n &&
+                     !v1_param(c, "rule_group[]").n && !v1_param(c, "file[]").n;
     b->filter.sets = arena_alloc_array(c->req->arena, n, sizeof *sets);
     for (; b->filter.sets_count < n; b->filter.sets_count++)
         b->filter.sets[b->filter.sets_count] = matchers_dup(&sets[b->filter.sets_count]);

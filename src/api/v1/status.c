@@ -37,8 +37,10 @@ void v1_status_buildinfo(struct api_call *c)
 void v1_status_config(struct api_call *c)
 {
     int64_t ms = atomic_load(&c->v1->retention_ms), bytes = atomic_load(&c->v1->retention_bytes);
-    const struct tsdb_retention_config retention = { .time_ms = { ms != 0, ms }, .size_bytes = { bytes != 0, bytes },
-                                                     .percentage = atomic_load(&c->v1->retention_percentage) };
+    const struct tsdb_retention_config retention = { .time_ms = { ms != 0, ms },
+                                                     .size_bytes = { bytes != 0, bytes },
+                                                     .percentage = atomic_load(
+                                                         &c->v1->retention_percentage) };
     struct json_writer w;
     struct buf text = { 0 };
     c->config = c->api->backend.config(c->api->backend.arg);
@@ -94,7 +96,8 @@ void v1_status_runtimeinfo(struct api_call *c)
     jw_kv(&w, STR("hostname"), c->v1->hostname);
     jw_time(&w, STR("serverTime"), c->now);
     jw_kv_bool(&w, STR("reloadConfigSuccess"), atomic_load(&c->v1->reload_ok));
-    jw_time(&w, STR("lastConfigTime"), (struct wire_time){ .s = atomic_load(&c->v1->reloaded_at) / 1000 });
+    jw_time(&w, STR("lastConfigTime"),
+            (struct wire_time){ .s = atomic_load(&c->v1->reloaded_at) / 1000 });
     jw_kv_i64(&w, STR("corruptionCount"), 0);
     jw_kv_i64(&w, STR("goroutineCount"), 0);
     jw_kv_i64(&w, STR("GOMAXPROCS"), 0);
@@ -106,7 +109,8 @@ void v1_status_runtimeinfo(struct api_call *c)
     v1_end(c, &w);
 }
 
-static void write_counts(struct json_writer *w, const char *key, const struct storage_count *v, size_t n)
+static void write_counts(struct json_writer *w, const char *key, const struct storage_count *v,
+                         size_t n)
 {
     jw_key_array(w, str_c(key));
     for (size_t i = 0; i < n; i++) {

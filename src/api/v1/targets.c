@@ -20,7 +20,8 @@ struct writing {
 static size_t port_at(struct str host)
 {
     size_t colon = str_rfind_byte(host, ':'), bracket = str_rfind_byte(host, ']');
-    bool is_port = colon != STR_NPOS && (bracket == STR_NPOS ? str_find_byte(host, ':') == colon : colon > bracket);
+    bool is_port = colon != STR_NPOS &&
+                   (bracket == STR_NPOS ? str_find_byte(host, ':') == colon : colon > bracket);
     return is_port ? colon : STR_NPOS;
 }
 
@@ -33,7 +34,8 @@ static struct str host_alone(struct str host)
 /* A target on this machine is called by the name that the outside has for it. */
 static void write_global_url(struct writing *c, struct str url)
 {
-    static const struct str local[] = { STR_INIT("127.0.0.1"), STR_INIT("localhost"), STR_INIT("::1") };
+    static const struct str local[] = { STR_INIT("127.0.0.1"), STR_INIT("localhost"),
+                                        STR_INIT("::1") };
     const struct api_v1 *t = c->call->v1;
     struct arena *a = c->call->req->arena;
     struct http_url u;
@@ -44,7 +46,9 @@ static void write_global_url(struct writing *c, struct str url)
         jw_str(&c->w, url);
         return;
     }
-    struct str host = host_alone(u.host), port = str_from(u.host, port_at(u.host) == STR_NPOS ? u.host.n : port_at(u.host) + 1);
+    struct str host = host_alone(u.host),
+               port =
+                   str_from(u.host, port_at(u.host) == STR_NPOS ? u.host.n : port_at(u.host) + 1);
     for (size_t i = 0; i < ARRAY_LEN(local); i++)
         is_local |= str_eq(host, local[i]);
     if (is_local && str_eq(port, t->own_port)) {
@@ -62,12 +66,14 @@ static void write_global_url(struct writing *c, struct str url)
     buf_deinit(&out);
 }
 
-static struct labels discovered(const struct scrape_pool_view *v, struct target_place place, struct arena *a)
+static struct labels discovered(const struct scrape_pool_view *v, struct target_place place,
+                                struct arena *a)
 {
     return target_discovered(v->config, v->set->groups[place.group], place.at, a);
 }
 
-static void write_active(struct writing *c, const struct scrape_pool_view *v, const struct pool_target *p)
+static void write_active(struct writing *c, const struct scrape_pool_view *v,
+                         const struct pool_target *p)
 {
     struct json_writer *w = &c->w;
     struct target *t = p->target;
@@ -293,15 +299,17 @@ static bool read_labels(struct api_call *call, struct str text, struct labels *o
     size_t n = 0;
     bool ok = json_is_object(root);
     struct label *v = arena_alloc_array(a, json_object_size(root) + 1, sizeof *v);
-    json_object_foreach(root, name, value) {
+    json_object_foreach (root, name, value) {
         ok = ok && json_is_string(value);
         if (ok)
             v[n++] = (struct label){ arena_str(a, str_c(name)),
-                                     arena_str(a, str_of(json_string_value(value), json_string_length(value))) };
+                                     arena_str(a, str_of(json_string_value(value),
+                                                         json_string_length(value))) };
     }
     *out = labels_normalize(v, n);
     if (!ok)
-        v1_bad(call, "error parsing labels: %s", root ? "an object of strings is needed" : why.text);
+        v1_bad(call, "error parsing labels: %s",
+               root ? "an object of strings is needed" : why.text);
     json_decref(root);
     return ok;
 }
@@ -326,6 +334,7 @@ void v1_relabel_steps(struct api_call *call)
     if (s.found)
         v1_answer(call, buf_view(&steps), NULL);
     else
-        v1_bad(call, "error retrieving scrape config: scrape pool %s not found", api_quoted(s.arena, s.pool));
+        v1_bad(call, "error retrieving scrape config: scrape pool %s not found",
+               api_quoted(s.arena, s.pool));
     buf_deinit(&steps);
 }

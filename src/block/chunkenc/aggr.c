@@ -31,7 +31,8 @@ bool aggr_chunk_decode(struct str bytes, struct aggr_chunk *c, struct err *err)
         c->parts[i].encoding = get_u8(&in);
         c->parts[i].bytes = take_bytes(&in, n);
         if (!in.bad && !chunk_encoding_known(c->parts[i].encoding))
-            return err_set(err, ERR_CORRUPT, "aggregate chunk: unknown encoding %u", c->parts[i].encoding);
+            return err_set(err, ERR_CORRUPT, "aggregate chunk: unknown encoding %u",
+                           c->parts[i].encoding);
     }
     return !in.bad || err_set(err, ERR_CORRUPT, "aggregate chunk is cut short");
 }
@@ -41,13 +42,15 @@ bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *
     bool ascends;
     if (p->encoding == CHUNK_NONE)
         return true;
-    if (p->encoding != CHUNK_XOR) /* only counters have a time twice, and those are written as XOR */
+    if (p->encoding !=
+        CHUNK_XOR) /* only counters have a time twice, and those are written as XOR */
         return chunk_decode(p->encoding, p->bytes, INT64_MIN, INT64_MAX, out, err);
     size_t n = chunk_samples(p->encoding, p->bytes);
     if (n == 0)
         return true;
     columns_reserve(out, n);
-    if (!xor_decode((const uint8_t *)p->bytes.p, p->bytes.n, out->t + out->n, out->v + out->n, &ascends, err))
+    if (!xor_decode((const uint8_t *)p->bytes.p, p->bytes.n, out->t + out->n, out->v + out->n,
+                    &ascends, err))
         return false;
     out->n += n;
     return true;

@@ -64,7 +64,8 @@ void xor_column_read(struct xor_column *c, struct bit_reader *r)
     if (!bit_reader_take(r, 1))
         return;
     if (bit_reader_take(r, 1)) {
-        unsigned lead = (unsigned)bit_reader_take(r, 5), meaningful = (unsigned)bit_reader_take(r, 6);
+        unsigned lead = (unsigned)bit_reader_take(r, 5),
+                 meaningful = (unsigned)bit_reader_take(r, 6);
         if (meaningful == 0)
             meaningful = 64;
         if (lead + meaningful > 64) {

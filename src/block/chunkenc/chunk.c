@@ -25,15 +25,17 @@ size_t chunk_samples(uint8_t encoding, struct str bytes)
     struct aggr_chunk aggr;
     struct err ignored;
     if (encoding == CHUNK_AGGR) /* as upstream counts: windows */
-        return aggr_chunk_decode(bytes, &aggr, &ignored) ? chunk_samples(CHUNK_XOR, aggr.parts[AGGR_COUNT].bytes) : 0;
+        return aggr_chunk_decode(bytes, &aggr, &ignored)
+                   ? chunk_samples(CHUNK_XOR, aggr.parts[AGGR_COUNT].bytes)
+                   : 0;
     if (bytes.n < 2)
         return 0;
     size_t n = get_be16(bytes.p);
     return encoding == CHUNK_HISTOGRAM_ST || encoding == CHUNK_FLOAT_HISTOGRAM_ST ? n & 0x3fff : n;
 }
 
-static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt, struct columns *out,
-                          struct err *err)
+static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
+                          struct columns *out, struct err *err)
 {
     size_t n = chunk_samples(encoding, bytes);
     if (n == 0)
@@ -43,7 +45,8 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
     double *v = out->v + out->n;
     const uint8_t *p = (const uint8_t *)bytes.p;
     bool ascends = false;
-    if (encoding == CHUNK_XOR ? !xor_decode(p, bytes.n, t, v, &ascends, err) : !xor2_decode(p, bytes.n, t, v, err))
+    if (encoding == CHUNK_XOR ? !xor_decode(p, bytes.n, t, v, &ascends, err)
+                              : !xor2_decode(p, bytes.n, t, v, err))
         return false;
     for (size_t i = 1; !ascends && i < n; i++) {
         if (UNLIKELY(t[i] <= t[i - 1]))
@@ -65,13 +68,14 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
     return true;
 }
 
-static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt, struct columns *out,
-                              struct err *err)
+static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
+                              struct columns *out, struct err *err)
 {
     struct histogram_reader r;
     struct err own = { 0 };
     size_t hn0 = out->hn;
-    if (!histogram_reader_init(&r, encoding, (const uint8_t *)bytes.p, bytes.n, columns_arena(out), err))
+    if (!histogram_reader_init(&r, encoding, (const uint8_t *)bytes.p, bytes.n, columns_arena(out),
+                               err))
         return false;
     while (histogram_reader_next(&r, &own)) {
         if (r.t < mint)
@@ -89,7 +93,8 @@ static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, 
     return true;
 }
 
-bool chunk_decode(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+bool chunk_decode(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
+                  struct columns *out, struct err *err)
 {
     if (!chunk_encoding_known(encoding))
         return err_set(err, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (%u)", encoding);

@@ -17,7 +17,7 @@ bool chunk_encoding_is_float(uint8_t encoding);
 size_t chunk_samples(uint8_t encoding, struct str bytes);
 /* Appends the samples with mint <= t <= maxt. ERR_CORRUPT (then nothing was appended), ERR_INVALID for an unknown
  * encoding. Times must ascend: a chunk whose do not is corrupt. */
-MUST_CHECK bool chunk_decode(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt, struct columns *out,
-                             struct err *err);
+MUST_CHECK bool chunk_decode(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
+                             struct columns *out, struct err *err);
 
 #endif

@@ -50,16 +50,21 @@ struct histogram_chunk {
 void histogram_chunk_deinit(struct histogram_chunk *c);
 
 /* Begins a chunk with its first sample; what *c held is dropped. */
-void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s, enum reset_flag flag);
+void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s,
+                           enum reset_flag flag);
 /* Appends s to the open chunk, rewriting it with more buckets if s brings some. False: s cannot join; *flag is that of
  * the chunk to begin with it. */
-MUST_CHECK bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sample *s, enum reset_flag *flag);
+MUST_CHECK bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sample *s,
+                                       enum reset_flag *flag);
 /* The flag of a chunk that s begins: after none or another encoding (prev NULL), or because prev is full. */
-enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev, const struct histogram_sample *s);
+enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
+                                           const struct histogram_sample *s);
 
 /* The newest sample; spans and bounds are the chunk's. */
-void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a, struct int_histogram *out);
-void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a, struct float_histogram *out);
+void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a,
+                              struct int_histogram *out);
+void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a,
+                                struct float_histogram *out);
 
 static inline size_t histogram_chunk_bytes(const struct histogram_chunk *c)
 {
@@ -91,12 +96,15 @@ struct histogram_reader {
     struct xor_column *columns;
 };
 /* encoding: 2, 3, or 5, 6 (with start timestamps, which are dropped). */
-MUST_CHECK bool histogram_reader_init(struct histogram_reader *r, uint8_t encoding, const uint8_t *p, size_t n,
-                                      struct arena *arena, struct err *err);
+MUST_CHECK bool histogram_reader_init(struct histogram_reader *r, uint8_t encoding,
+                                      const uint8_t *p, size_t n, struct arena *arena,
+                                      struct err *err);
 /* False: the end, or (err->code set) damage. */
 MUST_CHECK bool histogram_reader_next(struct histogram_reader *r, struct err *err);
 /* The current sample as a value; spans and bounds are shared by all values of the reader. */
-void histogram_reader_int(const struct histogram_reader *r, struct int_histogram *out);      /* encodings 2, 5 */
-void histogram_reader_float(const struct histogram_reader *r, struct float_histogram *out);  /* any */
+void histogram_reader_int(const struct histogram_reader *r,
+                          struct int_histogram *out); /* encodings 2, 5 */
+void histogram_reader_float(const struct histogram_reader *r,
+                            struct float_histogram *out); /* any */
 
 #endif

@@ -26,8 +26,8 @@ static double read_threshold(struct bit_reader *r)
     return ldexp(0.5, (int)b - 243);
 }
 
-static bool read_spans(struct histogram_reader *h, struct histogram_span **spans, size_t *count, size_t *buckets,
-                       struct err *err)
+static bool read_spans(struct histogram_reader *h, struct histogram_span **spans, size_t *count,
+                       size_t *buckets, struct err *err)
 {
     uint64_t n = bit_reader_varbit_uint(&h->r);
     if (h->r.bad || n > bit_reader_left(&h->r)) /* a span takes two bits at least */
@@ -40,9 +40,11 @@ static bool read_spans(struct histogram_reader *h, struct histogram_span **spans
     for (size_t i = 0; i < n; i++) {
         uint64_t length = bit_reader_varbit_uint(&h->r);
         int64_t offset = bit_reader_varbit_int(&h->r);
-        if (length > UINT32_MAX || offset < INT32_MIN || offset > INT32_MAX || (i > 0 && offset < 0))
+        if (length > UINT32_MAX || offset < INT32_MIN || offset > INT32_MAX ||
+            (i > 0 && offset < 0))
             return damaged(err, "a span is out of range");
-        (*spans)[i] = (struct histogram_span){ .offset = (int32_t)offset, .length = (uint32_t)length };
+        (*spans)[i] =
+            (struct histogram_span){ .offset = (int32_t)offset, .length = (uint32_t)length };
         *buckets += length;
         if (*buckets > bit_reader_left(&h->r))
             return damaged(err, "more buckets than bytes");
@@ -71,7 +73,8 @@ static bool read_layout(struct histogram_reader *h, struct err *err)
     size_t negative = 0;
     h->zero_threshold = read_threshold(&h->r);
     int64_t schema = bit_reader_varbit_int(&h->r);
-    if (schema != HISTOGRAM_SCHEMA_CUSTOM && (schema < HISTOGRAM_SCHEMA_MIN || schema > HISTOGRAM_SCHEMA_STORED_MAX))
+    if (schema != HISTOGRAM_SCHEMA_CUSTOM &&
+        (schema < HISTOGRAM_SCHEMA_MIN || schema > HISTOGRAM_SCHEMA_STORED_MAX))
         return damaged(err, "unknown schema");
     h->schema = (int32_t)schema;
     if (!read_spans(h, &h->positive_spans, &h->positive_spans_count, &h->positive_buckets, err) ||
@@ -83,11 +86,13 @@ static bool read_layout(struct histogram_reader *h, struct err *err)
     return h->schema != HISTOGRAM_SCHEMA_CUSTOM || read_custom(h, err);
 }
 
-bool histogram_reader_init(struct histogram_reader *h, uint8_t encoding, const uint8_t *p, size_t n, struct arena *arena,
-                           struct err *err)
+bool histogram_reader_init(struct histogram_reader *h, uint8_t encoding, const uint8_t *p, size_t n,
+                           struct arena *arena, struct err *err)
 {
     bool st = encoding == 5 || encoding == 6;
-    *h = (struct histogram_reader){ .arena = arena, .is_float = encoding == 3 || encoding == 6, .has_st = st };
+    *h = (struct histogram_reader){ .arena = arena,
+                                    .is_float = encoding == 3 || encoding == 6,
+                                    .has_st = st };
     if (n < 3)
         return damaged(err, "shorter than its header");
     h->n = get_be16(p);
@@ -217,12 +222,14 @@ void histogram_reader_int(const struct histogram_reader *h, struct int_histogram
     out->zero_threshold = h->zero_threshold;
     out->zero_count = h->zero_count;
     out->count = h->count;
-    out->positive = (struct int_side){ h->positive_spans, h->positive_spans_count,
-                                       copy_of(h->arena, h->ints, h->positive_buckets * sizeof(int64_t)),
-                                       h->positive_buckets };
-    out->negative = (struct int_side){ h->negative_spans, h->negative_spans_count,
-                                       copy_of(h->arena, h->ints + h->positive_buckets, negative * sizeof(int64_t)),
-                                       negative };
+    out->positive =
+        (struct int_side){ h->positive_spans, h->positive_spans_count,
+                           copy_of(h->arena, h->ints, h->positive_buckets * sizeof(int64_t)),
+                           h->positive_buckets };
+    out->negative = (struct int_side){
+        h->negative_spans, h->negative_spans_count,
+        copy_of(h->arena, h->ints + h->positive_buckets, negative * sizeof(int64_t)), negative
+    };
     out->custom_values = h->custom;
     out->custom_values_count = h->custom_count;
 }
@@ -252,8 +259,8 @@ void histogram_reader_float(const struct histogram_reader *h, struct float_histo
     out->zero_threshold = h->zero_threshold;
     out->count = h->is_float ? f64_from_bits(h->fcount.v) : (double)h->count;
     out->zero_count = h->is_float ? f64_from_bits(h->fzero.v) : (double)h->zero_count;
-    out->positive = (struct float_side){ h->positive_spans, h->positive_spans_count, absolute(h, 0, h->positive_buckets),
-                                         h->positive_buckets };
+    out->positive = (struct float_side){ h->positive_spans, h->positive_spans_count,
+                                         absolute(h, 0, h->positive_buckets), h->positive_buckets };
     out->negative = (struct float_side){ h->negative_spans, h->negative_spans_count,
                                          absolute(h, h->positive_buckets, negative), negative };
     out->custom_values = h->custom;

@@ -17,8 +17,8 @@
 struct side {
     const struct histogram_span *spans;
     size_t spans_count;
-    const int64_t *deltas;   /* integer */
-    const double *absolute;  /* float */
+    const int64_t *deltas;            /* integer */
+    const double *absolute;           /* float */
     const struct xor_column *columns; /* float side of a chunk */
     size_t buckets;
 };
@@ -41,8 +41,10 @@ static struct view view_of(const struct histogram_sample *s)
             .zero_threshold = h->zero_threshold,
             .custom = h->custom_values,
             .custom_count = h->custom_values_count,
-            .positive = { h->positive.spans, h->positive.spans_count, h->positive.deltas, NULL, NULL, h->positive.deltas_count },
-            .negative = { h->negative.spans, h->negative.spans_count, h->negative.deltas, NULL, NULL, h->negative.deltas_count },
+            .positive = { h->positive.spans, h->positive.spans_count, h->positive.deltas, NULL,
+                          NULL, h->positive.deltas_count },
+            .negative = { h->negative.spans, h->negative.spans_count, h->negative.deltas, NULL,
+                          NULL, h->negative.deltas_count },
         };
     }
     const struct float_histogram *h = s->fh;
@@ -52,8 +54,10 @@ static struct view view_of(const struct histogram_sample *s)
         .zero_threshold = h->zero_threshold,
         .custom = h->custom_values,
         .custom_count = h->custom_values_count,
-        .positive = { h->positive.spans, h->positive.spans_count, NULL, h->positive.buckets, NULL, h->positive.buckets_count },
-        .negative = { h->negative.spans, h->negative.spans_count, NULL, h->negative.buckets, NULL, h->negative.buckets_count },
+        .positive = { h->positive.spans, h->positive.spans_count, NULL, h->positive.buckets, NULL,
+                      h->positive.buckets_count },
+        .negative = { h->negative.spans, h->negative.spans_count, NULL, h->negative.buckets, NULL,
+                      h->negative.buckets_count },
     };
 }
 
@@ -81,7 +85,7 @@ struct bucket_walk {
     size_t span, in_span, bucket;
     int64_t index; /* of the current bucket */
     int64_t next_index;
-    int64_t sum;   /* of the deltas so far: the current count */
+    int64_t sum; /* of the deltas so far: the current count */
 };
 
 static void walk_start(struct bucket_walk *w, const struct side *s)
@@ -128,7 +132,8 @@ struct layout_diff {
     bool forward;  /* the sample has buckets that the chunk lacks */
     bool backward; /* the chunk has buckets that the sample lacks */
     bool shrinks;  /* a count went down, or a bucket that was not empty is gone */
-    bool apart;    /* buckets of the two together are further apart than the offset of a span can say */
+    bool
+        apart; /* buckets of the two together are further apart than the offset of a span can say */
 };
 
 static void diff_side(const struct side *chunk, const struct side *sample, struct layout_diff *d)
@@ -178,10 +183,12 @@ static bool count_shrinks(const struct histogram_chunk *c, const struct histogra
 
 static bool zero_count_shrinks(const struct histogram_chunk *c, const struct histogram_sample *s)
 {
-    return c->is_float ? s->fh->zero_count < f64_from_bits(c->fzero.v) : s->h->zero_count < c->zero_count;
+    return c->is_float ? s->fh->zero_count < f64_from_bits(c->fzero.v)
+                       : s->h->zero_count < c->zero_count;
 }
 
-static void diff_layout(const struct histogram_chunk *c, const struct view *v, struct layout_diff *d)
+static void diff_layout(const struct histogram_chunk *c, const struct view *v,
+                        struct layout_diff *d)
 {
     struct side p = chunk_side(c, false), n = chunk_side(c, true);
     *d = (struct layout_diff){ 0 };
@@ -190,8 +197,8 @@ static void diff_layout(const struct histogram_chunk *c, const struct view *v, s
 }
 
 /* The tests for a counter, in order (W2). */
-static enum join join_test(const struct histogram_chunk *c, const struct histogram_sample *s, const struct view *v,
-                           struct layout_diff *d)
+static enum join join_test(const struct histogram_chunk *c, const struct histogram_sample *s,
+                           const struct view *v, struct layout_diff *d)
 {
     *d = (struct layout_diff){ 0 };
     if (c->flag == FLAG_GAUGE)
@@ -214,14 +221,16 @@ static enum join join_test(const struct histogram_chunk *c, const struct histogr
     return d->shrinks ? BREAKS_RESET : JOINS;
 }
 
-static bool gauge_joins(const struct histogram_chunk *c, const struct view *v, struct layout_diff *d)
+static bool gauge_joins(const struct histogram_chunk *c, const struct view *v,
+                        struct layout_diff *d)
 {
     *d = (struct layout_diff){ 0 };
     if (c->flag != FLAG_GAUGE)
         return false;
     if (v->stale)
         return true;
-    if (c->last_stale || v->schema != c->schema || f64_bits(v->zero_threshold) != f64_bits(c->zero_threshold) ||
+    if (c->last_stale || v->schema != c->schema ||
+        f64_bits(v->zero_threshold) != f64_bits(c->zero_threshold) ||
         (v->schema == HISTOGRAM_SCHEMA_CUSTOM && !same_bounds(c, v)))
         return false;
     diff_layout(c, v, d);
@@ -233,7 +242,8 @@ static enum reset_flag flag_of(enum join j)
     return j == BREAKS_RESET ? FLAG_RESET : j == BREAKS_NOT_RESET ? FLAG_NOT_RESET : FLAG_UNKNOWN;
 }
 
-enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev, const struct histogram_sample *s)
+enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
+                                           const struct histogram_sample *s)
 {
     if (hint_of(s) == RESET_GAUGE)
         return FLAG_GAUGE;
@@ -338,7 +348,8 @@ static void layout_set(struct histogram_chunk *c, const struct view *v)
     if (c->positive_spans)
         memcpy(c->spans, v->positive.spans, c->positive_spans * sizeof *c->spans);
     if (c->negative_spans)
-        memcpy(c->spans + c->positive_spans, v->negative.spans, c->negative_spans * sizeof *c->spans);
+        memcpy(c->spans + c->positive_spans, v->negative.spans,
+               c->negative_spans * sizeof *c->spans);
     c->custom_count = v->schema == HISTOGRAM_SCHEMA_CUSTOM ? v->custom_count : 0;
     c->custom = mem_alloc_array(c->custom_count, sizeof *c->custom);
     if (c->custom_count)
@@ -351,7 +362,8 @@ static void layout_set(struct histogram_chunk *c, const struct view *v)
     }
 }
 
-static void put_first(struct histogram_chunk *c, const struct histogram_sample *s, const struct view *v)
+static void put_first(struct histogram_chunk *c, const struct histogram_sample *s,
+                      const struct view *v)
 {
     struct bit_writer *w = &c->out;
     bit_writer_varbit_int(w, s->t);
@@ -364,7 +376,8 @@ static void put_first(struct histogram_chunk *c, const struct histogram_sample *
         bit_writer_put(w, c->fzero.v, 64);
         bit_writer_put(w, c->sum.v, 64);
         for (size_t i = 0; i < n; i++) {
-            double b = i < c->positive_buckets ? v->positive.absolute[i] : v->negative.absolute[i - c->positive_buckets];
+            double b = i < c->positive_buckets ? v->positive.absolute[i]
+                                               : v->negative.absolute[i - c->positive_buckets];
             c->columns[i].v = f64_bits(b);
             bit_writer_put(w, c->columns[i].v, 64);
         }
@@ -375,19 +388,23 @@ static void put_first(struct histogram_chunk *c, const struct histogram_sample *
         bit_writer_varbit_uint(w, c->zero_count);
         bit_writer_put(w, c->sum.v, 64);
         for (size_t i = 0; i < n; i++) {
-            c->buckets[i] = i < c->positive_buckets ? v->positive.deltas[i] : v->negative.deltas[i - c->positive_buckets];
+            c->buckets[i] = i < c->positive_buckets ? v->positive.deltas[i]
+                                                    : v->negative.deltas[i - c->positive_buckets];
             bit_writer_varbit_int(w, c->buckets[i]);
         }
     }
 }
 
-static void put_later_int(struct histogram_chunk *c, const struct histogram_sample *s, const struct view *v)
+static void put_later_int(struct histogram_chunk *c, const struct histogram_sample *s,
+                          const struct view *v)
 {
     struct bit_writer *w = &c->out;
     uint64_t count = v->stale ? 0 : s->h->count, zero = v->stale ? 0 : s->h->zero_count;
     int64_t count_delta = (int64_t)(count - c->count), zero_delta = (int64_t)(zero - c->zero_count);
-    bit_writer_varbit_int(w, v->stale ? 0 : (int64_t)((uint64_t)count_delta - (uint64_t)c->count_delta));
-    bit_writer_varbit_int(w, v->stale ? 0 : (int64_t)((uint64_t)zero_delta - (uint64_t)c->zero_delta));
+    bit_writer_varbit_int(
+        w, v->stale ? 0 : (int64_t)((uint64_t)count_delta - (uint64_t)c->count_delta));
+    bit_writer_varbit_int(w,
+                          v->stale ? 0 : (int64_t)((uint64_t)zero_delta - (uint64_t)c->zero_delta));
     xor_column_write(&c->sum, w, f64_bits(s->h->sum));
     c->count = count;
     c->zero_count = zero;
@@ -395,7 +412,8 @@ static void put_later_int(struct histogram_chunk *c, const struct histogram_samp
     c->zero_delta = zero_delta;
     size_t n = v->stale ? 0 : c->positive_buckets + c->negative_buckets;
     for (size_t i = 0; i < n; i++) {
-        int64_t b = i < c->positive_buckets ? v->positive.deltas[i] : v->negative.deltas[i - c->positive_buckets];
+        int64_t b = i < c->positive_buckets ? v->positive.deltas[i]
+                                            : v->negative.deltas[i - c->positive_buckets];
         int64_t delta = (int64_t)((uint64_t)b - (uint64_t)c->buckets[i]);
         bit_writer_varbit_int(w, (int64_t)((uint64_t)delta - (uint64_t)c->bucket_deltas[i]));
         c->bucket_deltas[i] = delta;
@@ -403,7 +421,8 @@ static void put_later_int(struct histogram_chunk *c, const struct histogram_samp
     }
 }
 
-static void put_later_float(struct histogram_chunk *c, const struct histogram_sample *s, const struct view *v)
+static void put_later_float(struct histogram_chunk *c, const struct histogram_sample *s,
+                            const struct view *v)
 {
     struct bit_writer *w = &c->out;
     xor_column_write(&c->fcount, w, v->stale ? 0 : f64_bits(s->fh->count));
@@ -411,13 +430,15 @@ static void put_later_float(struct histogram_chunk *c, const struct histogram_sa
     xor_column_write(&c->sum, w, f64_bits(s->fh->sum));
     size_t n = v->stale ? 0 : c->positive_buckets + c->negative_buckets;
     for (size_t i = 0; i < n; i++) {
-        double b = i < c->positive_buckets ? v->positive.absolute[i] : v->negative.absolute[i - c->positive_buckets];
+        double b = i < c->positive_buckets ? v->positive.absolute[i]
+                                           : v->negative.absolute[i - c->positive_buckets];
         xor_column_write(&c->columns[i], w, f64_bits(b));
     }
 }
 
 /* The sample's layout is the chunk's. */
-static void put_sample(struct histogram_chunk *c, const struct histogram_sample *s, const struct view *v)
+static void put_sample(struct histogram_chunk *c, const struct histogram_sample *s,
+                       const struct view *v)
 {
     ASSERT(c->n < 65535);
     if (c->n == 0) {
@@ -437,7 +458,8 @@ static void put_sample(struct histogram_chunk *c, const struct histogram_sample 
     put_be16(c->out.p, ++c->n);
 }
 
-static void chunk_begin(struct histogram_chunk *c, const struct view *v, bool is_float, enum reset_flag flag)
+static void chunk_begin(struct histogram_chunk *c, const struct view *v, bool is_float,
+                        enum reset_flag flag)
 {
     struct view empty = { .stale = true };
     struct histogram_chunk fresh = { .is_float = is_float, .flag = flag, .out = c->out };
@@ -450,7 +472,8 @@ static void chunk_begin(struct histogram_chunk *c, const struct view *v, bool is
     put_header(c);
 }
 
-void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s, enum reset_flag flag)
+void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s,
+                           enum reset_flag flag)
 {
     ASSERT((s->h == NULL) != (s->fh == NULL));
     struct view v = view_of(s);
@@ -461,8 +484,9 @@ void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sam
 /* ---- layouts that grow ---- */
 
 /* The buckets of `side` in the layout `spans`, which has all of side's; what side lacks is empty. */
-static struct side spread(struct arena *a, const struct side *side, const struct histogram_span *spans, size_t spans_count,
-                          size_t buckets, bool is_float)
+static struct side spread(struct arena *a, const struct side *side,
+                          const struct histogram_span *spans, size_t spans_count, size_t buckets,
+                          bool is_float)
 {
     struct side target = { .spans = spans, .spans_count = spans_count, .buckets = buckets };
     int64_t *deltas = is_float ? NULL : arena_alloc_array(a, buckets, sizeof *deltas);
@@ -513,7 +537,8 @@ static struct side unite(struct arena *a, const struct side *x, const struct sid
     walk_start(&j, y);
     bool more_i = walk_next(&i), more_j = walk_next(&j);
     while (more_i || more_j) {
-        bool take_i = more_i && (!more_j || i.index <= j.index), take_j = more_j && (!more_i || j.index <= i.index);
+        bool take_i = more_i && (!more_j || i.index <= j.index),
+             take_j = more_j && (!more_i || j.index <= i.index);
         spans_push(&out, spans, take_i ? i.index : j.index, &last);
         more_i = take_i ? walk_next(&i) : more_i;
         more_j = take_j ? walk_next(&j) : more_j;
@@ -530,12 +555,15 @@ static struct side wider_side(struct arena *a, const struct side *chunk, const s
     return d.backward ? unite(a, chunk, sample) : *sample;
 }
 
-static void put_spread(struct histogram_chunk *c, struct arena *a, const struct histogram_sample *s, const struct view *v)
+static void put_spread(struct histogram_chunk *c, struct arena *a, const struct histogram_sample *s,
+                       const struct view *v)
 {
     struct view wide = *v;
     if (!v->stale) {
-        wide.positive = spread(a, &v->positive, c->spans, c->positive_spans, c->positive_buckets, c->is_float);
-        wide.negative = spread(a, &v->negative, c->spans + c->positive_spans, c->negative_spans, c->negative_buckets, c->is_float);
+        wide.positive =
+            spread(a, &v->positive, c->spans, c->positive_spans, c->positive_buckets, c->is_float);
+        wide.negative = spread(a, &v->negative, c->spans + c->positive_spans, c->negative_spans,
+                               c->negative_buckets, c->is_float);
     }
     put_sample(c, s, &wide);
 }
@@ -568,7 +596,8 @@ static void rewrite(struct histogram_chunk *c, struct arena *a, const struct vie
     ASSERT(err.code == ERR_NONE);
 }
 
-bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sample *s, enum reset_flag *flag)
+bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sample *s,
+                            enum reset_flag *flag)
 {
     ASSERT(c->n > 0 && (s->fh != NULL) == c->is_float);
     struct view v = view_of(s);
@@ -613,7 +642,8 @@ static int64_t *dup_deltas(struct arena *a, const int64_t *v, size_t n)
     return out;
 }
 
-void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a, struct int_histogram *out)
+void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a,
+                              struct int_histogram *out)
 {
     ASSERT(!c->is_float);
     *out = (struct int_histogram){ .hint = c->flag == FLAG_GAUGE ? RESET_GAUGE : RESET_UNKNOWN,
@@ -624,11 +654,13 @@ void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a, 
     out->zero_threshold = c->zero_threshold;
     out->zero_count = c->zero_count;
     out->count = c->count;
-    out->positive = (struct int_side){ c->spans, c->positive_spans, dup_deltas(a, c->buckets, c->positive_buckets),
-                                       c->positive_buckets };
-    out->negative = (struct int_side){ c->spans + c->positive_spans, c->negative_spans,
-                                       dup_deltas(a, c->buckets + c->positive_buckets, c->negative_buckets),
-                                       c->negative_buckets };
+    out->positive =
+        (struct int_side){ c->spans, c->positive_spans,
+                           dup_deltas(a, c->buckets, c->positive_buckets), c->positive_buckets };
+    out->negative =
+        (struct int_side){ c->spans + c->positive_spans, c->negative_spans,
+                           dup_deltas(a, c->buckets + c->positive_buckets, c->negative_buckets),
+                           c->negative_buckets };
     out->custom_values = c->custom;
     out->custom_values_count = c->custom_count;
 }
@@ -641,7 +673,8 @@ static double *dup_columns(struct arena *a, const struct xor_column *v, size_t n
     return out;
 }
 
-void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a, struct float_histogram *out)
+void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a,
+                                struct float_histogram *out)
 {
     ASSERT(c->is_float);
     *out = (struct float_histogram){ .hint = c->flag == FLAG_GAUGE ? RESET_GAUGE : RESET_UNKNOWN,
@@ -652,11 +685,13 @@ void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a
     out->zero_threshold = c->zero_threshold;
     out->zero_count = f64_from_bits(c->fzero.v);
     out->count = f64_from_bits(c->fcount.v);
-    out->positive = (struct float_side){ c->spans, c->positive_spans, dup_columns(a, c->columns, c->positive_buckets),
-                                         c->positive_buckets };
-    out->negative = (struct float_side){ c->spans + c->positive_spans, c->negative_spans,
-                                         dup_columns(a, c->columns + c->positive_buckets, c->negative_buckets),
-                                         c->negative_buckets };
+    out->positive =
+        (struct float_side){ c->spans, c->positive_spans,
+                             dup_columns(a, c->columns, c->positive_buckets), c->positive_buckets };
+    out->negative =
+        (struct float_side){ c->spans + c->positive_spans, c->negative_spans,
+                             dup_columns(a, c->columns + c->positive_buckets, c->negative_buckets),
+                             c->negative_buckets };
     out->custom_values = c->custom;
     out->custom_values_count = c->custom_count;
 }

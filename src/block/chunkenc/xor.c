@@ -49,7 +49,8 @@ static inline void put56(struct sink *k, uint64_t v, unsigned n)
 }
 
 /* A prefix of at most 24 bits, and a field of 1 to 64. */
-static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v, unsigned n)
+static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v,
+                             unsigned n)
 {
     if (prefix_bits + n <= 56) {
         put56(k, prefix << n | v, prefix_bits + n);
@@ -94,7 +95,9 @@ static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
 }
 
 /* Leaves s->bits to the caller. The first two samples begin at whole bytes. Inlined, so that state and sink are registers. */
-static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s, struct sink *k, int64_t t, uint64_t v)
+static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s,
+                                                                      struct sink *k, int64_t t,
+                                                                      uint64_t v)
 {
     if (UNLIKELY(s->n == 0)) {
         k->p += put_uvarint(k->p, zigzag(t));
@@ -164,16 +167,19 @@ void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, s
 
 #define RUN_SAMPLES 256
 #define RUN_BYTES   (1 + RUN_SAMPLES * XOR_SAMPLE_BYTES_MAX)
-#define RUN_PADDING (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 + 9) /* a sample that was begun, those of two zeros, a load */
+#define RUN_PADDING                                                                                \
+    (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 +                                                      \
+     9) /* a sample that was begun, those of two zeros, a load */
 
-#define DELTA_CALM UINT64_C(0x3fffffffffff)                    /* ms: some 2,000 years */
+#define DELTA_CALM UINT64_C(0x3fffffffffff)                              /* ms: some 2,000 years */
 #define TIME_CALM  (INT64_MAX - (int64_t)(XOR_SAMPLES_MAX * DELTA_CALM)) /* either side of zero */
-_Static_assert(XOR_SAMPLES_MAX * DELTA_CALM < INT64_MAX / 2, "a chunk of such deltas does not wrap");
+_Static_assert(XOR_SAMPLES_MAX *DELTA_CALM < INT64_MAX / 2, "a chunk of such deltas does not wrap");
 
 struct decoder {
     int64_t t;
     uint64_t delta, v;
-    uint64_t delta_bits; /* all deltas - 1, or-ed: above DELTA_CALM if one is not positive, or is vast */
+    uint64_t
+        delta_bits; /* all deltas - 1, or-ed: above DELTA_CALM if one is not positive, or is vast */
     unsigned lead, shift; /* window: leading zeros, trailing zeros */
 };
 
@@ -209,7 +215,8 @@ static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t w, unsign
 
 /* The value field that is `used` bits into w, which was loaded from bit pos. Returns the bits from pos to the field's end; 0:
  * a window that makes no sense. */
-static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t pos, uint64_t w, unsigned used)
+static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t pos, uint64_t w,
+                                  unsigned used)
 {
     uint64_t c = w << used;
     if (!(c >> 63))
@@ -233,8 +240,10 @@ static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t po
 
 /* As decode_run(), while samples come in step and their windows are narrow. Whether a slow counter has moved is what no processor can
  * guess: so there is no branch on it. What kind the next sample is, is taken from this one's load, so that it need not wait for its own. */
-#define NARROW_BITS 29 /* with the 14 before them and those 14 of the next sample they fit a load, and any window has room for them */
-static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t *pos, size_t i, size_t n, int64_t *t, double *v)
+#define NARROW_BITS                                                                                \
+    29 /* with the 14 before them and those 14 of the next sample they fit a load, and any window has room for them */
+static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t *pos, size_t i,
+                                    size_t n, int64_t *t, double *v)
 {
     uint64_t width = 64 - s->lead - s->shift, field = ~(UINT64_MAX << width), head = load(p, *pos);
     for (; i < n; i++) {
@@ -260,11 +269,13 @@ static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t 
 }
 
 /* Samples i to n - 1, from bit pos on. Returns the bit behind them; 0: a window that makes no sense. */
-static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint8_t *p, size_t pos, size_t i, size_t n, int64_t *t, double *v)
+static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint8_t *p, size_t pos,
+                                                   size_t i, size_t n, int64_t *t, double *v)
 {
     struct decoder s = *d;
     for (; i < n; i++) {
-        if (64 - s.lead - s.shift <= NARROW_BITS && (i = decode_in_step(&s, p, &pos, i, n, t, v)) == n)
+        if (64 - s.lead - s.shift <= NARROW_BITS &&
+            (i = decode_in_step(&s, p, &pos, i, n, t, v)) == n)
             break;
         uint64_t w = load(p, pos);
         unsigned used = 1;
@@ -295,7 +306,8 @@ static bool short_chunk(struct err *err)
     return err_set(err, ERR_CORRUPT, "chunk ends inside a sample");
 }
 
-bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *ascends, struct err *err)
+bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *ascends,
+                struct err *err)
 {
     *ascends = false;
     if (size < 2)
@@ -317,7 +329,8 @@ bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *asce
         const size_t at = pos >> 3, bytes = size - at < RUN_BYTES ? size - at : RUN_BYTES;
         memcpy(run, p + at, bytes);
         memset(run + bytes, 0, RUN_PADDING);
-        const size_t end = decode_run(&d, run, pos & 7, i, n - i < RUN_SAMPLES ? n : i + RUN_SAMPLES, t, v);
+        const size_t end =
+            decode_run(&d, run, pos & 7, i, n - i < RUN_SAMPLES ? n : i + RUN_SAMPLES, t, v);
         if (end > bytes * 8)
             return short_chunk(err);
         if (end == 0)

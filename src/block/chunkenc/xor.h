@@ -13,14 +13,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define XOR_SAMPLES_MAX 65535
+#define XOR_SAMPLES_MAX      65535
 #define XOR_SAMPLE_BYTES_MAX 19 /* what one more sample may add */
 
 struct xor_state {
-    int64_t t;       /* of the newest sample */
-    uint64_t v;      /* its bits */
-    uint64_t delta;  /* between the newest two */
-    uint32_t bits;   /* length, the count's 16 included; 0: no chunk */
+    int64_t t;      /* of the newest sample */
+    uint64_t v;     /* its bits */
+    uint64_t delta; /* between the newest two */
+    uint32_t bits;  /* length, the count's 16 included; 0: no chunk */
     uint16_t n;
     uint8_t lead, trail;
 };
@@ -59,7 +59,8 @@ static inline bool xor_append_steady(struct xor_state *s, uint8_t *last, int64_t
         length = 17;
     }
     if (x != 0) {
-        unsigned width = 64u - s->lead - s->trail; /* without a window `lead` is above any count of zeros */
+        unsigned width =
+            64u - s->lead - s->trail; /* without a window `lead` is above any count of zeros */
         if (__builtin_clzll(x) < s->lead || __builtin_ctzll(x) < s->trail || length + width > 55)
             return false;
         code = (code | 1) << (1 + width) | x >> s->trail;
@@ -87,7 +88,8 @@ static inline struct str xor_chunk_view(const struct xor_chunk *c)
 
 /* All samples of a chunk: t and v have room for the count in the first two bytes. Trailing bytes are ignored. *ascends: the
  * times surely do, so that nobody has to look; false says nothing. */
-MUST_CHECK bool xor_decode(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends, struct err *err);
+MUST_CHECK bool xor_decode(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
+                           struct err *err);
 /* The same for encoding 4, written by newer servers: start timestamps are read and dropped. */
 MUST_CHECK bool xor2_decode(const uint8_t *p, size_t n, int64_t *t, double *v, struct err *err);
 

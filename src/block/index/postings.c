@@ -47,7 +47,7 @@ struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n)
 static int by_estimate(const void *x, const void *y)
 {
     const struct postings *const *a = x, *const *b = y;
-    return (*a)->estimate < (*b)->estimate ? -1 : (*a)->estimate > (*b)->estimate;
+    return (*a)->estimate<(*b)->estimate ? -1 : (*a)->estimate>(*b)->estimate;
 }
 
 struct postings *postings_and(struct arena *a, struct postings **v, size_t n)
@@ -134,7 +134,8 @@ static bool bits_give(struct postings *p)
             return false;
         p->u.bits.rest = p->u.bits.words[p->u.bits.i];
     }
-    p->at = p->u.bits.base + (uint32_t)(p->u.bits.i * 64) + (uint32_t)__builtin_ctzll(p->u.bits.rest);
+    p->at =
+        p->u.bits.base + (uint32_t)(p->u.bits.i * 64) + (uint32_t)__builtin_ctzll(p->u.bits.rest);
     return true;
 }
 
@@ -225,12 +226,16 @@ bool postings_seek(struct postings *p, uint32_t v)
     if (p->started && p->at >= v && p->kind != POSTINGS_EMPTY) {
         /* Still there, unless it ended: lists say so by their index. */
         switch (p->kind) {
-        case POSTINGS_BE: return p->u.be.i < p->u.be.n;
-        case POSTINGS_LIST: return p->u.list.i < p->u.list.n;
-        case POSTINGS_BITS: return p->u.bits.i < p->u.bits.n;
+        case POSTINGS_BE:
+            return p->u.be.i < p->u.be.n;
+        case POSTINGS_LIST:
+            return p->u.list.i < p->u.list.n;
+        case POSTINGS_BITS:
+            return p->u.bits.i < p->u.bits.n;
         case POSTINGS_EMPTY:
         case POSTINGS_AND:
-        case POSTINGS_WITHOUT: break;
+        case POSTINGS_WITHOUT:
+            break;
         }
     }
     bool first = !p->started;
@@ -262,7 +267,8 @@ static int by_number(const void *x, const void *y)
     return a < b ? -1 : a > b;
 }
 
-static struct postings *union_array(struct arena *a, struct postings **v, size_t n, size_t total, struct err *err)
+static struct postings *union_array(struct arena *a, struct postings **v, size_t n, size_t total,
+                                    struct err *err)
 {
     uint32_t *out = arena_try_alloc_array(a, total, sizeof *out);
     size_t count = 0, unique = 0;

@@ -16,9 +16,9 @@
 
 enum postings_kind {
     POSTINGS_EMPTY,
-    POSTINGS_BE,      /* mapped big-endian list */
-    POSTINGS_LIST,    /* array */
-    POSTINGS_BITS,    /* bitmap */
+    POSTINGS_BE,   /* mapped big-endian list */
+    POSTINGS_LIST, /* array */
+    POSTINGS_BITS, /* bitmap */
     POSTINGS_AND,
     POSTINGS_WITHOUT, /* first minus second */
 };
@@ -54,7 +54,8 @@ struct postings *postings_be(struct arena *a, const uint8_t *p, size_t n);
 struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n);
 /* Both keep v. A union's members are lists that were not walked yet; ERR_LIMIT if the arena is full. */
 struct postings *postings_and(struct arena *a, struct postings **v, size_t n);
-MUST_CHECK struct postings *postings_union(struct arena *a, struct postings **v, size_t n, struct err *err);
+MUST_CHECK struct postings *postings_union(struct arena *a, struct postings **v, size_t n,
+                                           struct err *err);
 struct postings *postings_without(struct arena *a, struct postings *from, struct postings *drop);
 
 bool postings_next(struct postings *p);
@@ -75,17 +76,17 @@ struct postings_source {
 };
 struct postings_source_ops {
     /* The list of one pair; an empty one if there is none. NULL: err. */
-    struct postings *(*equal)(struct postings_source *s, struct arena *a, struct str name, struct str value,
-                              struct err *err);
+    struct postings *(*equal)(struct postings_source *s, struct arena *a, struct str name,
+                              struct str value, struct err *err);
     struct postings *(*all)(struct postings_source *s, struct arena *a, struct err *err);
     /* Adds the lists of all values of the name that start with prefix and are wanted (NULL: all). */
-    bool (*values)(struct postings_source *s, struct str name, struct str prefix, value_wanted *wanted, const void *arg,
-                   struct value_list *out, struct err *err);
+    bool (*values)(struct postings_source *s, struct str name, struct str prefix,
+                   value_wanted *wanted, const void *arg, struct value_list *out, struct err *err);
 };
 MUST_CHECK bool value_list_add(struct value_list *l, struct postings *p, struct err *err);
 
 /* The series that all matchers accept. A label that is absent counts as empty. NULL: err. */
-MUST_CHECK struct postings *postings_for_matchers(struct postings_source *s, struct arena *a, const struct matchers *ms,
-                                                  struct err *err);
+MUST_CHECK struct postings *postings_for_matchers(struct postings_source *s, struct arena *a,
+                                                  const struct matchers *ms, struct err *err);
 
 #endif

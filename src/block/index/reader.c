@@ -21,7 +21,8 @@ static bool damaged(struct err *err, const char *what)
 }
 
 /* be32 length | bytes | crc at `at`. */
-static bool section(const struct index_reader *r, uint64_t at, bool check, struct cursor *out, struct err *err)
+static bool section(const struct index_reader *r, uint64_t at, bool check, struct cursor *out,
+                    struct err *err)
 {
     if (at > r->n || r->n - at < 8)
         return damaged(err, "a section starts past the end");
@@ -84,7 +85,8 @@ static bool open_symbols(struct index_reader *r, struct err *err)
     r->symbols_count = take_be32(&c);
     if (c.bad || r->symbols_count > cursor_left(&c))
         return damaged(err, "more symbols than bytes");
-    r->symbol_groups = mem_realloc_array(NULL, r->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
+    r->symbol_groups =
+        mem_realloc_array(NULL, r->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
 
     uint32_t *group = r->symbol_groups;
     for (uint32_t left = r->symbols_count, n; left > 0; left -= n) {
@@ -116,8 +118,11 @@ bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out
 
 struct str index_symbol_after(const struct index_reader *r, uint32_t i, struct str before)
 {
-    struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n : r->p + r->symbols_at + 8, .end = r->p + r->symbols_end };
-    return i < r->symbols_count ? take_str(&c) : (struct str){ NULL, 0 }; /* open_symbols() has seen that they are whole */
+    struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n : r->p + r->symbols_at + 8,
+                        .end = r->p + r->symbols_end };
+    return i < r->symbols_count
+               ? take_str(&c)
+               : (struct str){ NULL, 0 }; /* open_symbols() has seen that they are whole */
 }
 
 /* ---- the postings offset table ---- */
@@ -147,7 +152,8 @@ static void sample_push(struct index_name *n, size_t *capacity, const struct tab
     n->samples[n->samples_count++] = (struct index_sample){ .value = e->value, .at = e->at };
 }
 
-static void name_finish(struct index_name *n, size_t *capacity, const struct table_entry *last, uint32_t end)
+static void name_finish(struct index_name *n, size_t *capacity, const struct table_entry *last,
+                        uint32_t end)
 {
     if (n->samples[n->samples_count - 1].at != last->at)
         sample_push(n, capacity, last);
@@ -254,7 +260,8 @@ uint64_t index_series_offset(const struct index_reader *r, uint32_t ref)
     return r->version == 1 ? ref : (uint64_t)ref * INDEX_SERIES_ALIGN;
 }
 
-bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out, struct err *err)
+bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out,
+                       struct err *err)
 {
     uint64_t at = index_series_offset(r, ref);
     out->labels_count = out->chunks_count = 0;
@@ -299,7 +306,8 @@ static void texts_ready(struct index_texts *x, const struct index_reader *r, siz
     x->capacity = capacity;
 }
 
-bool index_series_labels(const struct index_reader *r, struct index_series *s, struct label *v, struct err *err)
+bool index_series_labels(const struct index_reader *r, struct index_series *s, struct label *v,
+                         struct err *err)
 {
     texts_ready(&s->texts, r, 2 * s->labels_count);
     struct index_text *x = s->texts.v;
@@ -336,7 +344,8 @@ static const struct index_name *find_name(const struct index_reader *r, struct s
 }
 
 /* A cursor at the last sample at or before `value`: what is asked for cannot be earlier. */
-static struct cursor from_sample(const struct index_reader *r, const struct index_name *n, struct str value)
+static struct cursor from_sample(const struct index_reader *r, const struct index_name *n,
+                                 struct str value)
 {
     size_t low = 0, high = n->samples_count;
     while (low < high) {
@@ -350,8 +359,8 @@ static struct cursor from_sample(const struct index_reader *r, const struct inde
     return (struct cursor){ .p = table + n->samples[low ? low - 1 : 0].at, .end = table + n->end };
 }
 
-bool index_values(const struct index_reader *r, struct str name, struct str prefix, index_value_visit *visit, void *arg,
-                  struct err *err)
+bool index_values(const struct index_reader *r, struct str name, struct str prefix,
+                  index_value_visit *visit, void *arg, struct err *err)
 {
     const struct index_name *n = find_name(r, name);
     struct table_entry e;
@@ -370,7 +379,8 @@ bool index_values(const struct index_reader *r, struct str name, struct str pref
     return !c.bad || damaged(err, "postings table ends inside an entry");
 }
 
-bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list, size_t *n, struct err *err)
+bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list, size_t *n,
+                struct err *err)
 {
     struct cursor c;
     if (!section(r, at, true, &c, err))
@@ -382,7 +392,8 @@ bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list,
     return true;
 }
 
-static struct postings *list_of(const struct index_reader *r, struct arena *a, uint64_t at, struct err *err)
+static struct postings *list_of(const struct index_reader *r, struct arena *a, uint64_t at,
+                                struct err *err)
 {
     const uint8_t *list;
     size_t n;
@@ -396,8 +407,8 @@ static const struct index_reader *reader_of(struct postings_source *s)
     return container_of(s, struct index_reader, source);
 }
 
-static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name, struct str value,
-                                     struct err *err)
+static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name,
+                                     struct str value, struct err *err)
 {
     const struct index_reader *r = reader_of(s);
     const struct index_name *n = find_name(r, name);
@@ -437,8 +448,9 @@ static bool gather_visit(void *arg, struct str value, uint64_t list_at)
     return value_list_add(g->out, list_of(g->r, g->out->arena, list_at, &g->err), &g->err);
 }
 
-static bool source_values(struct postings_source *s, struct str name, struct str prefix, value_wanted *wanted_value,
-                          const void *arg, struct value_list *out, struct err *err)
+static bool source_values(struct postings_source *s, struct str name, struct str prefix,
+                          value_wanted *wanted_value, const void *arg, struct value_list *out,
+                          struct err *err)
 {
     struct gather g = { .r = reader_of(s), .wanted = wanted_value, .arg = arg, .out = out };
     if (!index_values(g.r, name, prefix, gather_visit, &g, err))

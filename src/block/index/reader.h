@@ -16,7 +16,7 @@ struct index_name {
     struct str name;
     struct index_sample *samples; /* every 32nd value, and the last */
     size_t samples_count;
-    uint32_t end;                 /* past its last entry */
+    uint32_t end; /* past its last entry */
     size_t values_count;
 };
 struct index_reader {
@@ -34,11 +34,13 @@ struct index_reader {
     uint64_t all_at;
     uint64_t postings_bytes;
 };
-MUST_CHECK bool index_reader_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *err);
+MUST_CHECK bool index_reader_open(struct index_reader *r, const uint8_t *p, size_t n,
+                                  struct err *err);
 void index_reader_close(struct index_reader *r);
 
 /* The text of a symbol; false (ERR_CORRUPT) if there is none such. */
-MUST_CHECK bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out, struct err *err);
+MUST_CHECK bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out,
+                             struct err *err);
 
 /* To walk all: the i-th, given the one before it. Its p is NULL behind the last. */
 struct str index_symbol_after(const struct index_reader *r, uint32_t i, struct str before);
@@ -56,7 +58,7 @@ struct index_texts {
     } *v;
     size_t capacity;
 };
-struct index_series { /* reused from read to read */
+struct index_series {  /* reused from read to read */
     uint32_t *symbols; /* name, value, name, value, ... */
     size_t labels_count, labels_capacity;
     struct index_texts texts;
@@ -64,15 +66,19 @@ struct index_series { /* reused from read to read */
     size_t chunks_count, chunks_capacity;
 };
 void index_series_deinit(struct index_series *s);
-uint64_t index_series_offset(const struct index_reader *r, uint32_t ref); /* in the file; unchecked */
-MUST_CHECK bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out, struct err *err);
+uint64_t index_series_offset(const struct index_reader *r,
+                             uint32_t ref); /* in the file; unchecked */
+MUST_CHECK bool index_series_read(const struct index_reader *r, uint32_t ref,
+                                  struct index_series *out, struct err *err);
 /* Its s->labels_count labels, as texts of the mapping. */
-MUST_CHECK bool index_series_labels(const struct index_reader *r, struct index_series *s, struct label *v, struct err *err);
+MUST_CHECK bool index_series_labels(const struct index_reader *r, struct index_series *s,
+                                    struct label *v, struct err *err);
 
 /* Values of a name in order; visit returns false to stop early. A name that is not there has none. */
 typedef bool index_value_visit(void *arg, struct str value, uint64_t list_at);
-MUST_CHECK bool index_values(const struct index_reader *r, struct str name, struct str prefix, index_value_visit *visit,
-                             void *arg, struct err *err);
-MUST_CHECK bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list, size_t *n, struct err *err);
+MUST_CHECK bool index_values(const struct index_reader *r, struct str name, struct str prefix,
+                             index_value_visit *visit, void *arg, struct err *err);
+MUST_CHECK bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list,
+                           size_t *n, struct err *err);
 
 #endif

@@ -36,7 +36,8 @@ struct postings_sorter {
     uint32_t lists_count, entries_count;
     struct run *runs;
     size_t runs_count, runs_capacity;
-    struct run **heap, **current; /* those that wait, the least on top; those that have the current key */
+    struct run **heap,
+        **current; /* those that wait, the least on top; those that have the current key */
     size_t heap_count, current_count, current_at;
 };
 
@@ -89,7 +90,7 @@ static void spill_list(struct postings_sorter *s, const struct list *l)
 
 static void spill_run(struct postings_sorter *s)
 {
-    ASSERT(!s->heap); /* which points into the runs */
+    ASSERT(!s->heap);                           /* which points into the runs */
     ASSERT(s->lists_count <= s->entries_count); /* P1: no list is empty */
     const uint64_t at = file_out_size(s->spill);
     qsort(s->lists, s->lists_count, sizeof *s->lists, by_key);
@@ -141,7 +142,8 @@ static bool is_before(const struct run *a, const struct run *b)
 /* It waits with its next list, if it has one. */
 static void enqueue(struct postings_sorter *s, struct run *r)
 {
-    ASSERT(r->left == 0 && s->heap_count < s->runs_count); /* its last list was taken, and it waits once */
+    ASSERT(r->left == 0 &&
+           s->heap_count < s->runs_count); /* its last list was taken, and it waits once */
     const struct str head = r->at < r->end ? take(s, r, LIST_HEAD_BYTES) : STR_EMPTY;
     if (head.n < LIST_HEAD_BYTES)
         return;

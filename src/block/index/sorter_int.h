@@ -10,8 +10,9 @@ struct postings_sorter;
 struct postings_sorter *sorter_new(struct file_out *spill);
 void sorter_free(struct postings_sorter *s); /* NULL is fine */
 
-void sorter_add(struct postings_sorter *s, uint64_t key, uint32_t ref); /* references do not descend */
-void sorter_sort(struct postings_sorter *s);                            /* after the last one */
+void sorter_add(struct postings_sorter *s, uint64_t key,
+                uint32_t ref);               /* references do not descend */
+void sorter_sort(struct postings_sorter *s); /* after the last one */
 
 /* The next list, by ascending key; false: there is none. Its references have to be taken before the next is asked for. */
 bool sorter_next(struct postings_sorter *s, uint64_t *key, uint32_t *count);

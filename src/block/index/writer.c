@@ -18,7 +18,8 @@ bool index_writer_open(struct index_writer *w, struct fs *fs, struct str path, s
 {
     *w = (struct index_writer){ 0 };
     if (!file_out_open(&w->out, fs, path, err) ||
-        !file_out_open(&w->spill, fs, path_set(&w->spill_path, "%.*s" SUFFIX_TMP, STR_ARG(path)), err)) {
+        !file_out_open(&w->spill, fs, path_set(&w->spill_path, "%.*s" SUFFIX_TMP, STR_ARG(path)),
+                       err)) {
         index_writer_abandon(w);
         return false;
     }
@@ -53,7 +54,8 @@ static struct section section_begin(struct index_writer *w, uint32_t count, uint
     const uint64_t length = 4 + bytes;
     uint8_t head[8];
     if (length > UINT32_MAX && w->out.err.code == ERR_NONE)
-        err_set(&w->out.err, ERR_LIMIT, "index: a section of %llu bytes is past 4 GiB", (unsigned long long)length);
+        err_set(&w->out.err, ERR_LIMIT, "index: a section of %llu bytes is past 4 GiB",
+                (unsigned long long)length);
     put_be32(head, (uint32_t)length);
     put_be32(head + 4, count);
     file_out_append(&w->out, head, sizeof head);
@@ -112,7 +114,8 @@ static bool is_well(const struct index_writer *w, struct err *err)
     return first->code == ERR_NONE || err_copy(err, first);
 }
 
-static void remember(struct index_writer *w, const uint32_t *symbols, size_t labels_count, uint32_t ref)
+static void remember(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
+                     uint32_t ref)
 {
     w->last_count = 2 * labels_count;
     MEM_RESERVE(w->last, w->last_capacity, w->last_count);
@@ -135,8 +138,10 @@ static bool check_series(const struct index_writer *w, const uint32_t *symbols, 
     size_t same = 0;
     while (same < 2 * labels_count && same < w->last_count && symbols[same] == w->last[same])
         same++;
-    const bool ascends = same < 2 * labels_count && (same == w->last_count || w->last[same] < symbols[same]);
-    return ascends || w->series_end == w->series_at || err_set(err, ERR_CORRUPT, "index: series are out of order");
+    const bool ascends =
+        same < 2 * labels_count && (same == w->last_count || w->last[same] < symbols[same]);
+    return ascends || w->series_end == w->series_at ||
+           err_set(err, ERR_CORRUPT, "index: series are out of order");
 }
 
 bool index_writer_series(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
@@ -212,7 +217,8 @@ static void put_table(struct index_writer *w, uint64_t at)
 {
     char memory[8192];
     struct section s = section_begin(w, w->lists_count, file_out_size(&w->spill) - at);
-    for (struct str piece; (piece = file_out_read(&w->spill, at, memory, sizeof memory)).n; at += piece.n)
+    for (struct str piece; (piece = file_out_read(&w->spill, at, memory, sizeof memory)).n;
+         at += piece.n)
         section_put(&s, piece.p, piece.n);
     section_end(&s);
 }
@@ -240,7 +246,8 @@ bool index_writer_finish(struct index_writer *w, struct err *err)
     put_toc(w, table_at);
     bool ok = is_well(w, err);
     file_out_abandon(&w->spill);
-    ok = ok && w->out.fs->remove(w->out.fs, buf_view(&w->spill_path.text), err) && file_out_finish(&w->out, err);
+    ok = ok && w->out.fs->remove(w->out.fs, buf_view(&w->spill_path.text), err) &&
+         file_out_finish(&w->out, err);
     index_writer_abandon(w);
     return ok;
 }

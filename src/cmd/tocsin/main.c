@@ -4,13 +4,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cmd/commit.h"
+#include "cmd/tocsin/roles.h"
 #include "ctl/ctl.h"
 #include "ctl/flag.h"
 #include "io/crash.h"
 #include "io/service.h"
 #include "io/signals.h"
 #include "process/options.h"
-#include "cmd/tocsin/roles.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,9 +23,12 @@ static int usage_error(const struct err *err)
 
 static const char essay[] =
     "Highly available alerting server, compatible with Alertmanager and Prometheus.\n\n"
-    "The configuration file selects the components that run. The sections of alertmanager.yml start the Alertmanager "
-    "component, which groups, silences and delivers alerts. The sections of prometheus.yml start the Prometheus component, "
-    "which scrapes targets, stores samples and evaluates rules. One file may contain both, or --config.file may be repeated.\n";
+    "The configuration file selects the components that run. The sections of alertmanager.yml "
+    "start the Alertmanager "
+    "component, which groups, silences and delivers alerts. The sections of prometheus.yml start "
+    "the Prometheus component, "
+    "which scrapes targets, stores samples and evaluates rules. One file may contain both, or "
+    "--config.file may be repeated.\n";
 
 /* Called by the name of a program that it stands in for, it has that one's defaults and says that one's version. */
 static const struct stand_in {
@@ -78,7 +81,8 @@ static int show_help(const struct command_line *cl)
 /* An agent and a server have flags that the other one does not know. False, and said, if one is given. */
 static bool mode_fits(const struct command_line *cl, bool agent)
 {
-    static const char *const server[] = { "storage.tsdb.", "storage.remote.read-", "web.search.", "rules.", "alertmanager.", "query." };
+    static const char *const server[] = { "storage.tsdb.", "storage.remote.read-", "web.search.",
+                                          "rules.",        "alertmanager.",        "query." };
     struct buf wrong = { 0 };
     for (size_t i = 0; i < tocsin_command.flags_count; i++) {
         struct str name = str_c(tocsin_command.flags[i].name);
@@ -90,7 +94,8 @@ static bool mode_fits(const struct command_line *cl, bool agent)
     }
     bool ok = wrong.n == 0;
     if (!ok)
-        fprintf(stderr, "The following flag(s) can %s be used in agent mode: [%.*s]", agent ? "not" : "only", STR_ARG(buf_view(&wrong)));
+        fprintf(stderr, "The following flag(s) can %s be used in agent mode: [%.*s]",
+                agent ? "not" : "only", STR_ARG(buf_view(&wrong)));
     buf_deinit(&wrong);
     return ok;
 }
@@ -132,7 +137,8 @@ int main(int argc, char **argv)
     } else if (cl.version) {
         struct buf out = { 0 };
         if (as) /* who parses this wants the number of what he has put in place */
-            buf_printf(&out, "%s, version %s (branch: HEAD, revision: %s)\n", as->name, as->version, TOCSIN_COMMIT);
+            buf_printf(&out, "%s, version %s (branch: HEAD, revision: %s)\n", as->name, as->version,
+                       TOCSIN_COMMIT);
         app_version_block(&out, STR("tocsin"), TOCSIN_COMMIT);
         fwrite(out.p, 1, out.n, stdout);
         buf_deinit(&out);
@@ -140,7 +146,8 @@ int main(int argc, char **argv)
     } else if (!mode_fits(&cl, options.agent)) {
         code = 3;
     } else {
-        options.tsdb_path_given = command_line_given(&cl, STR("storage.tsdb.path")) || (as && as->stores);
+        options.tsdb_path_given =
+            command_line_given(&cl, STR("storage.tsdb.path")) || (as && as->stores);
         options.storage_path_on_command_line = command_line_given(&cl, STR("storage.path"));
         options.tsdb_path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
         if (options.agent)

@@ -23,7 +23,10 @@ const struct role *role_find(struct arena *a, int argc, char **argv)
     struct err ignored = { 0 }; /* reading ends at the first flag of the role's own */
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
         words[i] = (struct command){ .name = roles[i]->name };
-    const struct command program = { .flags = shared, .flags_count = ARRAY_LEN(shared), .commands = words, .commands_count = ARRAY_LEN(words) };
+    const struct command program = { .flags = shared,
+                                     .flags_count = ARRAY_LEN(shared),
+                                     .commands = words,
+                                     .commands_count = ARRAY_LEN(words) };
     struct command_line cl = { .arena = a, .values = ARENA_NEW(a, struct first_options) };
     if (command_line_parse(&cl, &program, argc, argv, &ignored) && cl.nothing_named)
         return NULL;
@@ -36,18 +39,21 @@ const struct role *role_find(struct arena *a, int argc, char **argv)
 void roles_write(struct buf *out)
 {
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        buf_printf(out, "  tocsin %-8s %.*s\n", roles[i]->name, STR_ARG(help_summary(roles[i]->help)));
+        buf_printf(out, "  tocsin %-8s %.*s\n", roles[i]->name,
+                   STR_ARG(help_summary(roles[i]->help)));
 }
 
 void begin_log(const struct command_line *cl, struct str level_name, struct str format_name)
 {
     enum log_level level;
     enum log_format format = LOG_LOGFMT; /* journald reads that, too */
-    bool ok = log_level_parse(level_name, &level) && (str_eq(format_name, STR("journald")) || log_format_parse(format_name, &format));
+    bool ok = log_level_parse(level_name, &level) &&
+              (str_eq(format_name, STR("journald")) || log_format_parse(format_name, &format));
     ASSERT(ok); /* the flags are enumerations */
     clock_install_log();
     log_configure(level, format);
-    for (const struct flag *f = cl->path[0]->flags; f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
+    for (const struct flag *f = cl->path[0]->flags;
+         f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
         if (f->inactive && command_line_given(cl, str_c(f->name)))
             log_warn("This flag is accepted and has no effect here", LOG_CSTR("flag", f->name));
 }
@@ -59,7 +65,10 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
     int code = 0;
     struct str name = arena_printf(a, "tocsin %s", role->name);
     const struct command word = { .name = role->name };
-    const struct command program = { .flags = role->flags->flags, .flags_count = role->flags->flags_count, .commands = &word, .commands_count = 1 };
+    const struct command program = { .flags = role->flags->flags,
+                                     .flags_count = role->flags->flags_count,
+                                     .commands = &word,
+                                     .commands_count = 1 };
     struct command_line cl = { .arena = a, .values = arena_alloc(a, role->options_bytes) };
     if (!command_line_parse(&cl, &program, argc, argv, &err)) {
         fprintf(stderr, "%s: error: %s, try --help\n", name.p, err.text);

@@ -4,7 +4,8 @@
 
 static const struct bind filter_fields[] = {
     BIND_STR(struct aws_filter, name, "name", "Name of the filter, \"tag:env\".", .always = true),
-    BIND_STRS(struct aws_filter, values, "values", "Values, one of which is enough.", .always = true),
+    BIND_STRS(struct aws_filter, values, "values", "Values, one of which is enough.",
+              .always = true),
 };
 const struct bind_type aws_filter_bind = BIND_TYPE("aws.Filter", struct aws_filter, filter_fields);
 
@@ -21,13 +22,15 @@ static const struct bind_scalar role_scalar = {
 };
 
 static const struct bind aws_fields[] = {
-    BIND_SCALAR(struct aws_config, role, "role", "ec2, ecs, elasticache, lightsail, msk or rds.", &role_scalar,
-                .always = true),
+    BIND_SCALAR(struct aws_config, role, "role", "ec2, ecs, elasticache, lightsail, msk or rds.",
+                &role_scalar, .always = true),
     AWS_REGION(),
     AWS_ENDPOINT(),
     AWS_KEYS,
-    BIND_SCALAR(struct aws_config, written_refresh_ms, "refresh_interval", "Time between two looks; 1m if absent.", &duration_scalar),
-    BIND_I64(struct aws_config, written_port, "port", "Port of targets whose source names none; 80 if absent."),
+    BIND_SCALAR(struct aws_config, written_refresh_ms, "refresh_interval",
+                "Time between two looks; 1m if absent.", &duration_scalar),
+    BIND_I64(struct aws_config, written_port, "port",
+             "Port of targets whose source names none; 80 if absent."),
     BIND_INLINE(struct aws_config, common.http, &http_client_config_inline_bare_bind),
     AWS_FILTERS(),
     AWS_CLUSTERS,
@@ -45,7 +48,9 @@ static bool aws_check(struct binding *b, void *config, struct err *err)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct discovery_kind *const kinds[] = { &ec2_kind, &ecs_kind, &elasticache_kind, &lightsail_kind, &msk_kind, &rds_kind };
+    static const struct discovery_kind *const kinds[] = { &ec2_kind,         &ecs_kind,
+                                                          &elasticache_kind, &lightsail_kind,
+                                                          &msk_kind,         &rds_kind };
     const struct aws_config *c = r->config;
     size_t i = 0;
     while (!str_eq(c->role, str_c(roles[i])))

@@ -4,21 +4,27 @@
 
 struct azure_config {
     struct kind_config common;
-    struct str environment, subscription_id, tenant_id, client_id, client_secret, authentication_method, resource_group;
+    struct str environment, subscription_id, tenant_id, client_id, client_secret,
+        authentication_method, resource_group;
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct azure_config, environment, "environment", "Cloud: AzurePublicCloud, AzureChinaCloud, AzureUSGovernment.",
+    BIND_STR(struct azure_config, environment, "environment",
+             "Cloud: AzurePublicCloud, AzureChinaCloud, AzureUSGovernment.",
              .fallback = "AzurePublicCloud"),
     KIND_PORT(struct azure_config, "80"),
-    BIND_STR(struct azure_config, subscription_id, "subscription_id", "Subscription.", .always = true),
+    BIND_STR(struct azure_config, subscription_id, "subscription_id", "Subscription.",
+             .always = true),
     BIND_STR(struct azure_config, tenant_id, "tenant_id", "Tenant; for OAuth."),
-    BIND_STR(struct azure_config, client_id, "client_id", "Client; for OAuth and managed identities."),
-    BIND_SECRET(struct azure_config, client_secret, "client_secret", "The client's secret; for OAuth."),
+    BIND_STR(struct azure_config, client_id, "client_id",
+             "Client; for OAuth and managed identities."),
+    BIND_SECRET(struct azure_config, client_secret, "client_secret",
+                "The client's secret; for OAuth."),
     KIND_REFRESH(struct azure_config, "5m"),
     BIND_STR(struct azure_config, authentication_method, "authentication_method",
              "OAuth, ManagedIdentity, SDK or WorkloadIdentity.", .fallback = "OAuth"),
-    BIND_STR(struct azure_config, resource_group, "resource_group", "Only this resource group; all if empty."),
+    BIND_STR(struct azure_config, resource_group, "resource_group",
+             "Only this resource group; all if empty."),
     KIND_HTTP(struct azure_config),
 };
 
@@ -33,13 +39,16 @@ static bool check(struct binding *b, void *config, struct err *err)
     bool oauth = str_eq(c->authentication_method, STR("OAuth"));
     if (!require(c->subscription_id, "subscription_id", err))
         return false;
-    if (oauth && (!require(c->tenant_id, "tenant_id", err) || !require(c->client_id, "client_id", err) ||
-                  !require(c->client_secret, "client_secret", err)))
+    if (oauth &&
+        (!require(c->tenant_id, "tenant_id", err) || !require(c->client_id, "client_id", err) ||
+         !require(c->client_secret, "client_secret", err)))
         return false;
     if (!oauth && !str_eq(c->authentication_method, STR("ManagedIdentity")) &&
-        !str_eq(c->authentication_method, STR("SDK")) && !str_eq(c->authentication_method, STR("WorkloadIdentity")))
+        !str_eq(c->authentication_method, STR("SDK")) &&
+        !str_eq(c->authentication_method, STR("WorkloadIdentity")))
         return err_set(err, ERR_INVALID,
-                       "unknown authentication_type %s. Supported types are \"OAuth\", \"ManagedIdentity\", \"SDK\" or "
+                       "unknown authentication_type %s. Supported types are \"OAuth\", "
+                       "\"ManagedIdentity\", \"SDK\" or "
                        "\"WorkloadIdentity\"",
                        bind_quote(c->authentication_method).text);
     return kind_check_http(b, config, err);
@@ -55,7 +64,8 @@ static const struct cloud public_cloud = { "AzurePublic", "https://management.co
                                            "https://management.azure.com" };
 static const struct cloud china = { "AzureChina", "https://management.core.chinacloudapi.cn/",
                                     "https://management.chinacloudapi.cn" };
-static const struct cloud government = { "AzureGovernment", "https://management.core.usgovcloudapi.net/",
+static const struct cloud government = { "AzureGovernment",
+                                         "https://management.core.usgovcloudapi.net/",
                                          "https://management.usgovcloudapi.net" };
 
 static const struct cloud *find_cloud(const struct azure_config *c, struct err *err)
@@ -64,14 +74,18 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
         struct str name;
         const struct cloud *cloud;
     } names[] = {
-        { STR_INIT("AzureChinaCloud"), &china },          { STR_INIT("AzureCloud"), &public_cloud },
-        { STR_INIT("AzureGermanCloud"), &public_cloud },  { STR_INIT("AzurePublicCloud"), &public_cloud },
-        { STR_INIT("AzureUSGovernment"), &government },   { STR_INIT("AzureUSGovernmentCloud"), &government },
+        { STR_INIT("AzureChinaCloud"), &china },
+        { STR_INIT("AzureCloud"), &public_cloud },
+        { STR_INIT("AzureGermanCloud"), &public_cloud },
+        { STR_INIT("AzurePublicCloud"), &public_cloud },
+        { STR_INIT("AzureUSGovernment"), &government },
+        { STR_INIT("AzureUSGovernmentCloud"), &government },
     };
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (str_eq_nocase(names[i].name, c->environment))
             return names[i].cloud;
-    err_set(err, ERR_INVALID, "could not create Azure client: there is no cloud configuration matching the name %s",
+    err_set(err, ERR_INVALID,
+            "could not create Azure client: there is no cloud configuration matching the name %s",
             bind_quote(c->environment).text);
     return NULL;
 }
@@ -101,11 +115,14 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
         who = (struct azuread_identity){ .tenant_id = bearer_environment(r, "AZURE_TENANT_ID"),
                                          .client_id = bearer_environment(r, "AZURE_CLIENT_ID"),
                                          .client_secret = secret,
-                                         .token_file_path = bearer_environment(r, "AZURE_FEDERATED_TOKEN_FILE") };
-    bool known = who.tenant_id.n && who.client_id.n && (who.client_secret.n || who.token_file_path.n);
+                                         .token_file_path =
+                                             bearer_environment(r, "AZURE_FEDERATED_TOKEN_FILE") };
+    bool known =
+        who.tenant_id.n && who.client_id.n && (who.client_secret.n || who.token_file_path.n);
     if (workload && !known)
-        return err_set(err, ERR_INVALID, "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
-                                         "AZURE_FEDERATED_TOKEN_FILE have to be set");
+        return err_set(err, ERR_INVALID,
+                       "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
+                       "AZURE_FEDERATED_TOKEN_FILE have to be set");
     if (!known || str_eq(c->authentication_method, STR("ManagedIdentity")))
         entra.managed_identity = &who;
     else if (who.client_secret.n)
@@ -116,7 +133,8 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
     struct token_world world = bearer_world(r);
     if (who.token_file_path.n == 0) /* AZURE_AUTHORITY_HOST goes with a projected token only */
         world.environment = no_environment;
-    return token_request_azure(&world, &entra, q, err) || err_wrap(err, "could not create Azure client");
+    return token_request_azure(&world, &entra, q, err) ||
+           err_wrap(err, "could not create Azure client");
 }
 
 /* ---- Machines ---- */
@@ -128,8 +146,8 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
 
 struct machine {
     const json_t *vm;
-    struct str group, scale_set;  /* resource group; scale set or empty */
-    size_t first, interfaces;     /* in the last fetch */
+    struct str group, scale_set; /* resource group; scale set or empty */
+    size_t first, interfaces;    /* in the last fetch */
 };
 struct azure_look {
     struct machine *machines;
@@ -165,13 +183,16 @@ static struct str api(struct refresh *r)
 
 static void add_list(struct refresh *r, struct str base, const char *what)
 {
-    struct str url = arena_printf(r->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
+    struct str url =
+        arena_printf(r->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
     lists_add(r, (struct list_query){ .url = url, .form = &pages });
 }
 
 static struct str in_group(struct refresh *r, struct str group)
 {
-    return group.n ? arena_printf(r->arena, "%.*s/resourceGroups/%.*s", STR_ARG(api(r)), STR_ARG(group)) : api(r);
+    return group.n
+               ? arena_printf(r->arena, "%.*s/resourceGroups/%.*s", STR_ARG(api(r)), STR_ARG(group))
+               : api(r);
 }
 
 static void plan_machines(struct refresh *r)
@@ -192,7 +213,8 @@ static void plan_scale_sets(struct refresh *r)
         if (!find_group(js_str(set, "id"), &group, &r->err))
             return;
         struct str name = js_str(set, "name");
-        struct str what = arena_printf(r->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
+        struct str what =
+            arena_printf(r->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
         add_list(r, in_group(r, group), what.p);
     }
 }
@@ -204,13 +226,15 @@ static bool add_interface(struct refresh *r, const struct machine *m, struct str
     if (!find_group(id, &group, &r->err))
         return false;
     if (m->scale_set.n)
-        owner = arena_printf(r->arena, "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
+        owner = arena_printf(r->arena,
+                             "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
                              STR_ARG(m->scale_set), STR_ARG(js_str(m->vm, "instanceId")));
-    struct str url = arena_printf(
-        r->arena,
-        "%.*s/providers/%.*s/networkInterfaces/%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
-        STR_ARG(in_group(r, group)), STR_ARG(owner), STR_ARG(last_part(id)),
-        m->scale_set.n ? "2018-10-01" : "2023-05-01");
+    struct str url =
+        arena_printf(r->arena,
+                     "%.*s/providers/%.*s/networkInterfaces/"
+                     "%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
+                     STR_ARG(in_group(r, group)), STR_ARG(owner), STR_ARG(last_part(id)),
+                     m->scale_set.n ? "2018-10-01" : "2023-05-01");
     lists_add(r, (struct list_query){ url, &one, .may_be_missing = true });
     return true;
 }
@@ -224,7 +248,8 @@ static bool add_machines(struct refresh *r, const json_t *all, struct str scale_
         const json_t *interfaces = js_at(vm, "properties.networkProfile.networkInterfaces");
         ARENA_RESERVE(r->arena, l->machines, l->machines_capacity, l->machines_count + 1);
         struct machine *m = &l->machines[l->machines_count++];
-        *m = (struct machine){ vm, STR_EMPTY, scale_set, l->interfaces_count, json_array_size(interfaces) };
+        *m = (struct machine){ vm, STR_EMPTY, scale_set, l->interfaces_count,
+                               json_array_size(interfaces) };
         l->interfaces_count += m->interfaces;
         ok = find_group(js_str(vm, "id"), &m->group, &r->err);
         for (size_t k = 0; ok && k < m->interfaces; k++)
@@ -243,11 +268,13 @@ static void plan_interfaces(struct refresh *r)
 }
 
 /* The first address of the primary interface; a machine that is switched off has no primary one, and is no target. */
-static bool find_address(struct refresh *r, const struct machine *m, const json_t **ip, struct err *err)
+static bool find_address(struct refresh *r, const struct machine *m, const json_t **ip,
+                         struct err *err)
 {
     *ip = NULL;
     for (size_t i = 0; i < m->interfaces; i++) {
-        const json_t *found = json_array_get(lists_items(r, m->first + i), 0), *properties = json_object_get(found, "properties");
+        const json_t *found = json_array_get(lists_items(r, m->first + i), 0),
+                     *properties = json_object_get(found, "properties");
         const json_t *primary = json_object_get(properties, "primary");
         const json_t *first = json_array_get(json_object_get(properties, "ipConfigurations"), 0);
         if (!found || (properties && !json_is_boolean(primary)))
@@ -256,7 +283,9 @@ static bool find_address(struct refresh *r, const struct machine *m, const json_
             continue;
         *ip = first;
         return js_text(js_at(first, "properties.privateIPAddress")).n ||
-               err_set(err, ERR_INVALID, "unable to complete Azure service discovery: unable to find a private IP for VM %.*s",
+               err_set(err, ERR_INVALID,
+                       "unable to complete Azure service discovery: unable to find a private IP "
+                       "for VM %.*s",
                        STR_ARG(js_str(m->vm, "name")));
     }
     return true;
@@ -281,7 +310,8 @@ static void put_machine(struct refresh *r, const struct machine *m, const json_t
     label_put(t, META "machine_resource_group", m->group);
     label_put(t, META "machine_scale_set", m->scale_set);
     label_put_object(t, META "machine_tag_", json_object_get(m->vm, "tags"));
-    label_put(t, META "machine_public_ip", js_text(js_at(ip, "properties.publicIPAddress.properties.ipAddress")));
+    label_put(t, META "machine_public_ip",
+              js_text(js_at(ip, "properties.publicIPAddress.properties.ipAddress")));
     label_put(t, META "machine_private_ip", address);
     label_put_address(t, address, c->common.port);
 }

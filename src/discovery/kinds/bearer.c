@@ -5,14 +5,16 @@
 
 #define FILE_BYTES_MAX (1u << 20)
 
-const struct http_client_config bearer_http = { .follow_redirects = true, .proxy = { .proxy_from_environment = true } };
+const struct http_client_config bearer_http = { .follow_redirects = true,
+                                                .proxy = { .proxy_from_environment = true } };
 
 /* If there is a token, the look's lists carry it. */
 static bool token_needed(struct refresh *r)
 {
     int64_t until = 0;
     struct str authorization = refresh_kept(r, STR("authorization"));
-    if (!num_parse_i64(refresh_kept(r, STR("authorized until")), 10, &until) || wire_time_to_ms(r->m->wall) >= until)
+    if (!num_parse_i64(refresh_kept(r, STR("authorized until")), 10, &until) ||
+        wire_time_to_ms(r->m->wall) >= until)
         return true;
     lists_header(r, "Authorization", arena_str(r->arena, authorization));
     return false;
@@ -38,7 +40,8 @@ static bool take_token(struct refresh *r, struct err *err)
     struct oauth_token token;
     if (!a->arrived)
         return err_copy(err, &a->err);
-    if (!oauth_parse(r->arena, a->status, answer_header(a, STR("Content-Type")), buf_view(&a->body), &token, err))
+    if (!oauth_parse(r->arena, a->status, answer_header(a, STR("Content-Type")), buf_view(&a->body),
+                     &token, err))
         return false;
     int64_t now = wire_time_to_ms(r->m->wall), left = token.lifetime_ms - OAUTH_EXPIRY_DELTA_MS;
     int64_t until = left < INT64_MAX / 2 ? now + left : INT64_MAX;
@@ -49,7 +52,8 @@ static bool take_token(struct refresh *r, struct err *err)
 }
 
 enum refresh_next bearer_refresh(struct refresh *r, bearer_request *request,
-                                 enum refresh_next (*look)(struct refresh *r, struct err *err), struct err *err)
+                                 enum refresh_next (*look)(struct refresh *r, struct err *err),
+                                 struct err *err)
 {
     if (r->round == 0 && token_needed(r))
         return ask_token(r, request, err);
@@ -76,5 +80,6 @@ bool bearer_file(void *look, struct str path, struct str *text, struct err *err)
 
 struct token_world bearer_world(struct refresh *r)
 {
-    return (struct token_world){ r->arena, r->m->wall, STR_EMPTY, r, bearer_environment, bearer_file };
+    return (
+        struct token_world){ r->arena, r->m->wall, STR_EMPTY, r, bearer_environment, bearer_file };
 }

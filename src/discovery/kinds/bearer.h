@@ -13,7 +13,8 @@ extern const struct http_client_config bearer_http;
  * up, and the next look asks for another. */
 typedef bool bearer_request(struct refresh *r, struct token_request *q, struct err *err);
 enum refresh_next bearer_refresh(struct refresh *r, bearer_request *request,
-                                 enum refresh_next (*look)(struct refresh *r, struct err *err), struct err *err);
+                                 enum refresh_next (*look)(struct refresh *r, struct err *err),
+                                 struct err *err);
 
 /* What a sign-in may know of the machine; `look` is the struct refresh. Texts are in its arena. */
 struct str bearer_environment(void *look, const char *name);

@@ -14,7 +14,8 @@
 
 struct consul_config {
     struct kind_config common;
-    struct str server, path_prefix, token, datacenter, namespace, partition, tag_separator, scheme, username, password;
+    struct str server, path_prefix, token, datacenter, namespace, partition, tag_separator, scheme,
+        username, password;
     bool allow_stale;
     struct str_list services, tags;
     struct str_map node_meta;
@@ -22,24 +23,30 @@ struct consul_config {
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct consul_config, server, "server", "Address of the agent, host:port.", .fallback = "localhost:8500"),
-    BIND_STR(struct consul_config, path_prefix, "path_prefix", "Path before /v1, where Consul is behind a proxy."),
+    BIND_STR(struct consul_config, server, "server", "Address of the agent, host:port.",
+             .fallback = "localhost:8500"),
+    BIND_STR(struct consul_config, path_prefix, "path_prefix",
+             "Path before /v1, where Consul is behind a proxy."),
     BIND_SECRET(struct consul_config, token, "token", "ACL token."),
-    BIND_STR(struct consul_config, datacenter, "datacenter", "Datacenter; that of the agent if empty."),
+    BIND_STR(struct consul_config, datacenter, "datacenter",
+             "Datacenter; that of the agent if empty."),
     BIND_STR(struct consul_config, namespace, "namespace", "Namespace (Consul Enterprise)."),
     BIND_STR(struct consul_config, partition, "partition", "Admin partition (Consul Enterprise)."),
-    BIND_STR(struct consul_config, tag_separator, "tag_separator", "Between the tags in __meta_consul_tags.", .fallback = ","),
+    BIND_STR(struct consul_config, tag_separator, "tag_separator",
+             "Between the tags in __meta_consul_tags.", .fallback = ","),
     BIND_STR(struct consul_config, scheme, "scheme", "http or https.", .fallback = "http"),
     BIND_STR(struct consul_config, username, "username", "User name of basic authentication."),
     BIND_SECRET(struct consul_config, password, "password", "Password of basic authentication."),
-    BIND_BOOL(struct consul_config, allow_stale, "allow_stale", "Any server may answer, not only the leader.",
-              .fallback = "true", .always = true),
+    BIND_BOOL(struct consul_config, allow_stale, "allow_stale",
+              "Any server may answer, not only the leader.", .fallback = "true", .always = true),
     KIND_REFRESH(struct consul_config, "30s"),
     BIND_STRS(struct consul_config, services, "services", "Only these services; all if empty."),
     BIND_STRS(struct consul_config, tags, "tags", "Only services that have all of these tags."),
-    BIND_STR_MAP(struct consul_config, node_meta, "node_meta", "Only nodes that have all of these metadata."),
+    BIND_STR_MAP(struct consul_config, node_meta, "node_meta",
+                 "Only nodes that have all of these metadata."),
     BIND_STR(struct consul_config, filter, "filter", "Consul's filter expression for the catalog."),
-    BIND_STR(struct consul_config, health_filter, "health_filter", "Consul's filter expression for the health endpoint."),
+    BIND_STR(struct consul_config, health_filter, "health_filter",
+             "Consul's filter expression for the health endpoint."),
     KIND_HTTP(struct consul_config),
 };
 
@@ -52,21 +59,26 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (c->username.n || c->password.n) {
         if (!http->basic_auth) {
             http->basic_auth = ARENA_NEW(b->arena, struct http_basic_auth);
-            *http->basic_auth = (struct http_basic_auth){ .username = c->username, .password = c->password };
+            *http->basic_auth =
+                (struct http_basic_auth){ .username = c->username, .password = c->password };
         }
         /* What is shown has both, saying the same. */
-        if (!str_eq(http->basic_auth->username, c->username) || !str_eq(http->basic_auth->password, c->password))
+        if (!str_eq(http->basic_auth->username, c->username) ||
+            !str_eq(http->basic_auth->password, c->password))
             return err_set(err, ERR_INVALID,
-                           "at most one of consul SD configuration username and password and basic auth can be configured");
+                           "at most one of consul SD configuration username and password and basic "
+                           "auth can be configured");
     }
     if (c->token.n && (http->authorization || http->oauth2))
-        return err_set(err, ERR_INVALID, "at most one of consul SD token, authorization, or oauth2 can be configured");
+        return err_set(
+            err, ERR_INVALID,
+            "at most one of consul SD token, authorization, or oauth2 can be configured");
     return kind_check_http(b, config, err);
 }
 
 /* ---- Running ---- */
 
-struct query { /* one endless series of questions */
+struct query {          /* one endless series of questions */
     struct str service; /* empty: the catalog, or the agent for its datacenter */
     uint64_t index;
     struct ask *ask;
@@ -112,7 +124,8 @@ static void find_server(struct consul *s)
         }
     }
     prefix = url_without_slash(prefix);
-    s->base = arena_printf(&s->arena, "%.*s://%.*s%.*s", STR_ARG(scheme), STR_ARG(address), STR_ARG(prefix));
+    s->base = arena_printf(&s->arena, "%.*s://%.*s%.*s", STR_ARG(scheme), STR_ARG(address),
+                           STR_ARG(prefix));
     s->token = c->token.n ? c->token : world_env(s->m.world, "CONSUL_HTTP_TOKEN");
 }
 
@@ -242,7 +255,7 @@ static void take_catalog(struct consul *s, json_t *catalog)
     struct query *q;
     for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
         q->listed = false;
-    json_object_keylen_foreach(catalog, key, key_bytes, tags) {
+    json_object_keylen_foreach (catalog, key, key_bytes, tags) {
         struct str name = str_of(key, key_bytes);
         q = map_get(&s->services, name);
         if (!q && name.n && is_wanted(config_of(s), name, tags) && s->services.count < SERVICES_MAX)
@@ -280,7 +293,8 @@ static struct str health_of(const json_t *checks)
 
 static void put_entry(struct consul *s, struct group_draft *g, const json_t *entry)
 {
-    const json_t *node = json_object_get(entry, "Node"), *service = json_object_get(entry, "Service");
+    const json_t *node = json_object_get(entry, "Node"),
+                 *service = json_object_get(entry, "Service");
     struct label_draft *t = group_draft_target(g);
     struct str address = js_str(service, "Address"), separator = config_of(s)->tag_separator;
     struct str tags = js_tags(g->arena, json_object_get(service, "Tags"), separator);
@@ -301,7 +315,8 @@ static void put_entry(struct consul *s, struct group_draft *g, const json_t *ent
     label_put_object(t, "__meta_consul_tagged_address_", json_object_get(node, "TaggedAddresses"));
 }
 
-static bool take_service(struct consul *s, const struct query *q, const json_t *entries, struct err *err)
+static bool take_service(struct consul *s, const struct query *q, const json_t *entries,
+                         struct err *err)
 {
     struct arena scratch;
     struct group_draft g;
@@ -387,14 +402,19 @@ static void answer(struct mechanism *m, struct ask *a)
     bool looked_for_datacenter = s->datacenter.n == 0;
     q->ask = NULL;
     if (!looked_for_datacenter) {
-        const struct str labels[] = { q->service.n ? STR("service") : STR("services"), q->service.n ? STR("health") : STR("catalog") };
-        histogram_observe(metric_vec_histogram(m->world->stats->consul_rpc_duration, labels), stopwatch_seconds(q->watch));
+        const struct str labels[] = { q->service.n ? STR("service") : STR("services"),
+                                      q->service.n ? STR("health") : STR("catalog") };
+        histogram_observe(metric_vec_histogram(m->world->stats->consul_rpc_duration, labels),
+                          stopwatch_seconds(q->watch));
     }
     bool ok = take(s, q, &a->answer, &err);
     if (!ok) {
         counter_add_shared(&m->world->stats->consul_rpc_failures, 1);
-        log_error(looked_for_datacenter ? "Error retrieving datacenter name" : q->service.n ? "Error refreshing service" : "Error refreshing service list",
-                  LOG_STR("service", q->service), LOG_ERR(&err), LOG_CSTR("discovery", "consul"), LOG_STR("config", m->consumer));
+        log_error(looked_for_datacenter ? "Error retrieving datacenter name"
+                  : q->service.n        ? "Error refreshing service"
+                                        : "Error refreshing service list",
+                  LOG_STR("service", q->service), LOG_ERR(&err), LOG_CSTR("discovery", "consul"),
+                  LOG_STR("config", m->consumer));
     }
     if (!ok || !looked_for_datacenter)
         plan(s, q, ok);

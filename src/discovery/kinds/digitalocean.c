@@ -24,9 +24,10 @@ static const struct bind fields[] = {
     KIND_HTTP(struct digitalocean_config),
     KIND_REFRESH(struct digitalocean_config, "1m", .always = true),
     KIND_PORT(struct digitalocean_config, "80"),
-    BIND_SCALAR(struct digitalocean_config, role, "role", "droplets or databases.", &role_scalar, .fallback = "droplets",
-                .always = true),
-    BIND_TREE(struct digitalocean_config, unread, "httpclient", "What upstream shows of its insides; not read.", .always = true),
+    BIND_SCALAR(struct digitalocean_config, role, "role", "droplets or databases.", &role_scalar,
+                .fallback = "droplets", .always = true),
+    BIND_TREE(struct digitalocean_config, unread, "httpclient",
+              "What upstream shows of its insides; not read.", .always = true),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -48,9 +49,10 @@ static struct str address(const json_t *droplet, const char *family, const char 
 static void put_droplet(struct refresh *r, const json_t *d)
 {
     static const struct label_path paths[] = {
-        { META "droplet_id", "id" },     { META "droplet_name", "name" }, { META "image", "image.slug" },
-        { META "image_name", "image.name" }, { META "region", "region.slug" }, { META "size", "size_slug" },
-        { META "status", "status" },     { META "vpc", "vpc_uuid" },
+        { META "droplet_id", "id" },      { META "droplet_name", "name" },
+        { META "image", "image.slug" },   { META "image_name", "image.name" },
+        { META "region", "region.slug" }, { META "size", "size_slug" },
+        { META "status", "status" },      { META "vpc", "vpc_uuid" },
     };
     if (json_array_size(js_at(d, "networks.v4")) == 0)
         return;
@@ -68,10 +70,16 @@ static void put_droplet(struct refresh *r, const json_t *d)
 static void put_database(struct refresh *r, const json_t *d)
 {
     static const struct label_path paths[] = {
-        { META "db_id", "id" },         { META "db_name", "name" },     { META "db_engine", "engine" },
-        { META "db_version", "version" }, { META "db_status", "status" }, { META "db_region", "region" },
-        { META "db_size", "size" },     { META "db_num_nodes", "num_nodes" },
-        { META "db_host", "connection.host" }, { META "db_private_host", "private_connection.host" },
+        { META "db_id", "id" },
+        { META "db_name", "name" },
+        { META "db_engine", "engine" },
+        { META "db_version", "version" },
+        { META "db_status", "status" },
+        { META "db_region", "region" },
+        { META "db_size", "size" },
+        { META "db_num_nodes", "num_nodes" },
+        { META "db_host", "connection.host" },
+        { META "db_private_host", "private_connection.host" },
     };
     struct label_draft *t = refresh_target(r);
     struct str host = js_text(js_at(d, "private_connection.host"));
@@ -82,7 +90,10 @@ static void put_database(struct refresh *r, const json_t *d)
     if (host.n)
         label_put_address(t, host, r->m->config->port);
     for (size_t i = 0; i < json_array_size(tags); i++)
-        label_put(t, arena_printf(r->arena, META "db_tag_%.*s", STR_ARG(js_text(json_array_get(tags, i)))).p, STR("true"));
+        label_put(
+            t,
+            arena_printf(r->arena, META "db_tag_%.*s", STR_ARG(js_text(json_array_get(tags, i)))).p,
+            STR("true"));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
@@ -92,7 +103,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     const struct digitalocean_config *c = r->config;
     bool is_droplets = str_eq(c->role, STR("droplets"));
     const struct list_query list = {
-        .url = is_droplets ? STR("https://api.digitalocean.com/v2/droplets") : STR("https://api.digitalocean.com/v2/databases?page=1&per_page=100"),
+        .url = is_droplets ? STR("https://api.digitalocean.com/v2/droplets")
+                           : STR("https://api.digitalocean.com/v2/databases?page=1&per_page=100"),
         .form = is_droplets ? &droplets : &databases,
     };
     r->targets.source = STR("DigitalOcean");
@@ -100,7 +112,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind digitalocean_kind = {
-    KIND_BIND("digitalocean.plain", struct digitalocean_config, fields, "digitalocean_sd_configs", check),
+    KIND_BIND("digitalocean.plain", struct digitalocean_config, fields, "digitalocean_sd_configs",
+              check),
     .name = "digitalocean",
     .refresh = refresh,
 };

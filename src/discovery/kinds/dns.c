@@ -6,11 +6,11 @@
 #include "discovery/kinds/rows.h"
 #include "discovery/refresh.h"
 
-#define RESOLV_CONF     "/etc/resolv.conf"
-#define CONF_BYTES_MAX  65536
-#define SERVERS_MAX     16
-#define SEARCH_MAX      64
-#define TIMEOUT_MS      2000
+#define RESOLV_CONF    "/etc/resolv.conf"
+#define CONF_BYTES_MAX 65536
+#define SERVERS_MAX    16
+#define SEARCH_MAX     64
+#define TIMEOUT_MS     2000
 
 struct dns_config {
     struct kind_config common;
@@ -21,14 +21,18 @@ struct dns_config {
 static const struct bind fields[] = {
     BIND_STRS(struct dns_config, names, "names", "Names that are asked for.", .always = true),
     KIND_REFRESH(struct dns_config, "30s"),
-    BIND_STR(struct dns_config, type, "type", "Record type to query: A, AAAA, MX, NS or SRV.", .fallback = "SRV", .always = true),
-    BIND_I64(struct dns_config, common.port, "port", "Port of the targets; SRV records have their own.", .always = true),
+    BIND_STR(struct dns_config, type, "type", "Record type to query: A, AAAA, MX, NS or SRV.",
+             .fallback = "SRV", .always = true),
+    BIND_I64(struct dns_config, common.port, "port",
+             "Port of the targets; SRV records have their own.", .always = true),
 };
 
 static const struct {
     const char *name;
     enum dns_type type;
-} types[] = { { "SRV", DNS_SRV }, { "A", DNS_A }, { "AAAA", DNS_AAAA }, { "MX", DNS_MX }, { "NS", DNS_NS } };
+} types[] = {
+    { "SRV", DNS_SRV }, { "A", DNS_A }, { "AAAA", DNS_AAAA }, { "MX", DNS_MX }, { "NS", DNS_NS }
+};
 
 static bool check(struct binding *b, void *config, struct err *err)
 {
@@ -39,7 +43,8 @@ static bool check(struct binding *b, void *config, struct err *err)
     for (size_t i = 0; i < ARRAY_LEN(types); i++)
         if (str_eq_nocase(c->type, str_c(types[i].name)))
             return types[i].type == DNS_SRV || c->common.port != 0 ||
-                   err_set(err, ERR_INVALID, "a port is required in DNS-SD configs for all record types except SRV");
+                   err_set(err, ERR_INVALID,
+                           "a port is required in DNS-SD configs for all record types except SRV");
     return err_set(err, ERR_INVALID, "invalid DNS-SD records type %.*s", STR_ARG(c->type));
 }
 
@@ -80,15 +85,18 @@ static void read_line(struct arena *a, struct str line, struct resolver *r)
     while ((word = next_word(&line)).n) {
         if (str_eq(key, STR("nameserver")) && r->servers_count < SERVERS_MAX) {
             bool v6 = str_find_byte(word, ':') != STR_NPOS;
-            r->servers[r->servers_count++] = arena_printf(a, v6 ? "[%.*s]:53" : "%.*s:53", STR_ARG(word));
+            r->servers[r->servers_count++] =
+                arena_printf(a, v6 ? "[%.*s]:53" : "%.*s:53", STR_ARG(word));
             return;
         }
-        if ((str_eq(key, STR("domain")) || str_eq(key, STR("search"))) && r->search_count < SEARCH_MAX)
+        if ((str_eq(key, STR("domain")) || str_eq(key, STR("search"))) &&
+            r->search_count < SEARCH_MAX)
             r->search[r->search_count++] = word;
         if (str_eq(key, STR("domain")))
             return;
         int64_t dots;
-        if (str_eq(key, STR("options")) && str_starts(word, STR("ndots:")) && num_parse_i64(str_from(word, 6), 10, &dots))
+        if (str_eq(key, STR("options")) && str_starts(word, STR("ndots:")) &&
+            num_parse_i64(str_from(word, 6), 10, &dots))
             r->dots = dots < 0 ? 0 : dots > 15 ? 15 : dots;
     }
 }
@@ -107,10 +115,10 @@ static bool read_resolver(struct refresh *r, struct resolver *out, struct err *e
 /* ---- One name ---- */
 
 struct lookup {
-    struct str name;                     /* as configured */
-    struct str full[SEARCH_MAX + 1];     /* in the order they are tried */
+    struct str name;                 /* as configured */
+    struct str full[SEARCH_MAX + 1]; /* in the order they are tried */
     size_t full_count, at, server;
-    bool tcp;      /* an answer was cut */
+    bool tcp;       /* an answer was cut */
     bool uncertain; /* one of the names was answered by nobody */
     bool done;
     uint16_t id;
@@ -134,16 +142,18 @@ static void list_names(struct arena *a, const struct resolver *r, struct lookup 
     if (labels > r->dots)
         l->full[l->full_count++] = itself;
     for (size_t i = 0; i < r->search_count; i++)
-        l->full[l->full_count++] = arena_printf(a, str_ends(r->search[i], STR(".")) ? "%.*s%.*s" : "%.*s%.*s.",
-                                                STR_ARG(itself), STR_ARG(r->search[i]));
+        l->full[l->full_count++] =
+            arena_printf(a, str_ends(r->search[i], STR(".")) ? "%.*s%.*s" : "%.*s%.*s.",
+                         STR_ARG(itself), STR_ARG(r->search[i]));
     if (labels <= r->dots)
         l->full[l->full_count++] = itself;
 }
 
-static void warn(const struct refresh *r, const struct lookup *l, struct str server, const struct err *err)
+static void warn(const struct refresh *r, const struct lookup *l, struct str server,
+                 const struct err *err)
 {
-    log_warn("DNS resolution failed", LOG_STR("server", server), LOG_STR("name", l->full[l->at]), LOG_ERR(err),
-             LOG_CSTR("discovery", "dns"), LOG_STR("config", r->m->consumer));
+    log_warn("DNS resolution failed", LOG_STR("server", server), LOG_STR("name", l->full[l->at]),
+             LOG_ERR(err), LOG_CSTR("discovery", "dns"), LOG_STR("config", r->m->consumer));
 }
 
 /* No answer for this name in any form: what was known of it stays. */
@@ -152,7 +162,8 @@ static void give_up(struct refresh *r, struct lookup *l, const struct err *err)
     l->done = true;
     refresh_put_same(r, l->name);
     counter_add_shared(&r->m->world->stats->dns_lookup_failures, 1);
-    log_error("Error refreshing DNS targets", LOG_ERR(err), LOG_CSTR("discovery", "dns"), LOG_STR("config", r->m->consumer));
+    log_error("Error refreshing DNS targets", LOG_ERR(err), LOG_CSTR("discovery", "dns"),
+              LOG_STR("config", r->m->consumer));
 }
 
 static void next_name(struct refresh *r, struct lookup *l)
@@ -164,7 +175,9 @@ static void next_name(struct refresh *r, struct lookup *l)
         return;
     l->done = true; /* everybody says that there is no such name */
     if (l->uncertain) {
-        err_set(&err, ERR_UNAVAILABLE, "could not resolve \"%.*s\": all servers responded with errors to at least one search domain",
+        err_set(&err, ERR_UNAVAILABLE,
+                "could not resolve \"%.*s\": all servers responded with errors to at least one "
+                "search domain",
                 STR_ARG(l->name));
         give_up(r, l, &err);
     }
@@ -192,7 +205,8 @@ static void ask(struct refresh *r, struct memory *m, struct lookup *l, size_t *a
     buf_deinit(&question);
 }
 
-static bool put_targets(struct refresh *r, const struct lookup *l, const struct dns_reply *reply, struct err *err)
+static bool put_targets(struct refresh *r, const struct lookup *l, const struct dns_reply *reply,
+                        struct err *err)
 {
     int64_t port = r->m->config->port;
     struct group_draft g;

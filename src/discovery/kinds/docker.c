@@ -7,23 +7,30 @@
 #include <stdlib.h>
 
 static const struct bind filter_fields[] = {
-    BIND_STR(struct docker_filter, name, "name", "Name of the filter, as Docker's API has it.", .always = true),
-    BIND_STRS(struct docker_filter, values, "values", "Values, one of which is enough.", .always = true),
+    BIND_STR(struct docker_filter, name, "name", "Name of the filter, as Docker's API has it.",
+             .always = true),
+    BIND_STRS(struct docker_filter, values, "values", "Values, one of which is enough.",
+              .always = true),
 };
-const struct bind_type docker_filter_bind = BIND_TYPE("moby.Filter", struct docker_filter, filter_fields);
+const struct bind_type docker_filter_bind =
+    BIND_TYPE("moby.Filter", struct docker_filter, filter_fields);
 
 static const struct bind fields[] = {
     KIND_HTTP(struct docker_config),
-    BIND_STR(struct docker_config, host, "host", "Address of the engine: unix:///var/run/docker.sock, http://host:2375.",
+    BIND_STR(struct docker_config, host, "host",
+             "Address of the engine: unix:///var/run/docker.sock, http://host:2375.",
              .always = true),
     KIND_PORT(struct docker_config, "80"),
-    BIND_LIST(struct docker_config, filters, "filters", "Which containers, in Docker's own filters.", &docker_filter_bind,
+    BIND_LIST(struct docker_config, filters, "filters",
+              "Which containers, in Docker's own filters.", &docker_filter_bind,
               .go_type = "[]moby.Filter", .always = true),
     BIND_STR(struct docker_config, host_networking_host, "host_networking_host",
-             "Address of containers that use the host's network.", .fallback = "localhost", .always = true),
+             "Address of containers that use the host's network.", .fallback = "localhost",
+             .always = true),
     KIND_REFRESH(struct docker_config, "1m", .always = true),
     BIND_BOOL(struct docker_config, match_first_network, "match_first_network",
-              "Of containers with several networks only the first.", .fallback = "true", .always = true),
+              "Of containers with several networks only the first.", .fallback = "true",
+              .always = true),
 };
 
 bool docker_check_host(struct binding *b, const struct docker_config *c, struct err *err)
@@ -41,7 +48,7 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 /* ---- The API ---- */
 
-#define VERSION_MINOR_MAX  51 /* 1.51: the newest that we know the answers of */
+#define VERSION_MINOR_MAX   51 /* 1.51: the newest that we know the answers of */
 #define VERSION_MINOR_USUAL 44 /* where the engine does not say */
 
 static struct str base_url(struct refresh *r)
@@ -50,7 +57,8 @@ static struct str base_url(struct refresh *r)
     if (str_starts(c->host, STR("unix://")))
         return STR("http://localhost");
     bool tcp = str_starts(c->host, STR("tcp://"));
-    return url_without_slash(tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
+    return url_without_slash(
+        tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
 }
 
 static void ask(struct refresh *r, struct str path)
@@ -83,14 +91,16 @@ static int64_t version(struct refresh *r)
 
 static int by_name(const void *a, const void *b)
 {
-    return str_cmp((*(const struct docker_filter *const *)a)->name, (*(const struct docker_filter *const *)b)->name);
+    return str_cmp((*(const struct docker_filter *const *)a)->name,
+                   (*(const struct docker_filter *const *)b)->name);
 }
 
 /* {"label":{"x":true,"y=z":true}} */
 static struct str filters(struct refresh *r)
 {
     const struct docker_config *c = r->config;
-    const struct docker_filter **sorted = arena_alloc_array(r->arena, c->filters_count, sizeof *sorted);
+    const struct docker_filter **sorted =
+        arena_alloc_array(r->arena, c->filters_count, sizeof *sorted);
     struct buf text = { 0 };
     struct json_writer w;
     for (size_t i = 0; i < c->filters_count; i++)
@@ -121,17 +131,23 @@ void docker_ask(struct refresh *r, const char *path, bool filtered)
     ask(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r)) : url);
 }
 
-void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks, struct str id)
+void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks,
+                        struct str id)
 {
-    static const struct label_path members[] = { { "id", "Id" }, { "name", "Name" }, { "scope", "Scope" }, { "internal", "Internal" },
+    static const struct label_path members[] = { { "id", "Id" },
+                                                 { "name", "Name" },
+                                                 { "scope", "Scope" },
+                                                 { "internal", "Internal" },
                                                  { "ingress", "Ingress" } };
     struct arena *a = t->group->arena;
     const json_t *network = js_find(networks, "Id", id);
     if (!network)
         return;
     for (size_t i = 0; i < ARRAY_LEN(members); i++)
-        label_put(t, arena_printf(a, "%snetwork_%s", prefix, members[i].label).p, js_scalar(a, json_object_get(network, members[i].path)));
-    label_put_object(t, arena_printf(a, "%snetwork_label_", prefix).p, json_object_get(network, "Labels"));
+        label_put(t, arena_printf(a, "%snetwork_%s", prefix, members[i].label).p,
+                  js_scalar(a, json_object_get(network, members[i].path)));
+    label_put_object(t, arena_printf(a, "%snetwork_label_", prefix).p,
+                     json_object_get(network, "Labels"));
 }
 
 /* ---- Containers ---- */
@@ -155,14 +171,17 @@ static const json_t *networks_of(const json_t *all, const json_t *container)
 static void put_container(struct label_draft *t, const json_t *container)
 {
     label_put(t, "__meta_docker_container_id", js_str(container, "Id"));
-    label_put(t, "__meta_docker_container_name", js_text(json_array_get(json_object_get(container, "Names"), 0)));
+    label_put(t, "__meta_docker_container_name",
+              js_text(json_array_get(json_object_get(container, "Names"), 0)));
     label_put(t, "__meta_docker_container_image", js_str(container, "Image"));
     label_put(t, "__meta_docker_container_image_id", js_str(container, "ImageID"));
-    label_put(t, "__meta_docker_container_network_mode", js_text(js_at(container, "HostConfig.NetworkMode")));
+    label_put(t, "__meta_docker_container_network_mode",
+              js_text(js_at(container, "HostConfig.NetworkMode")));
     label_put_object(t, "__meta_docker_container_label_", json_object_get(container, "Labels"));
 }
 
-static void put_endpoint(struct refresh *r, const json_t *container, const json_t *endpoint, const json_t *networks)
+static void put_endpoint(struct refresh *r, const json_t *container, const json_t *endpoint,
+                         const json_t *networks)
 {
     const struct docker_config *c = r->config;
     const json_t *ports = json_object_get(container, "Ports");
@@ -171,7 +190,8 @@ static void put_endpoint(struct refresh *r, const json_t *container, const json_
     if (ip.n == 0)
         ip = js_str(endpoint, "GlobalIPv6Address");
     for (size_t i = 0; i <= json_array_size(ports); i++) {
-        const json_t *port = json_array_get(ports, i); /* NULL after the last: where there is none, the configured one */
+        const json_t *port = json_array_get(
+            ports, i); /* NULL after the last: where there is none, the configured one */
         if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : any)
             continue;
         any = true;
@@ -192,18 +212,19 @@ static void put_endpoint(struct refresh *r, const json_t *container, const json_
     }
 }
 
-static void put_endpoints(struct refresh *r, const json_t *container, const json_t *endpoints, const json_t *networks)
+static void put_endpoints(struct refresh *r, const json_t *container, const json_t *endpoints,
+                          const json_t *networks)
 {
     const struct docker_config *c = r->config;
     const char *key, *first = NULL;
     json_t *endpoint;
     bool only_first = c->match_first_network && json_object_size(endpoints) > 1;
-    json_object_foreach((json_t *)(uintptr_t)endpoints, key, endpoint)
+    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
         if (!json_is_null(endpoint) && (!first || strcmp(key, first) < 0))
             first = key;
-    json_object_foreach((json_t *)(uintptr_t)endpoints, key,
-                        endpoint) if (!json_is_null(endpoint) && (!only_first || key == first))
-        put_endpoint(r, container, endpoint, networks);
+    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
+        if (!json_is_null(endpoint) && (!only_first || key == first))
+            put_endpoint(r, container, endpoint, networks);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)

@@ -17,13 +17,15 @@ struct docker_config {
     bool match_first_network;
 };
 extern const struct bind_type docker_filter_bind;
-MUST_CHECK bool docker_check_host(struct binding *b, const struct docker_config *c, struct err *err);
+MUST_CHECK bool docker_check_host(struct binding *b, const struct docker_config *c,
+                                  struct err *err);
 
 /* The first round of a look: which version of the API is spoken. */
 enum refresh_next docker_ask_version(struct refresh *r);
 /* GET of "/containers/json" and the like in any later round, with the configured filters or without. */
 void docker_ask(struct refresh *r, const char *path, bool filtered);
 /* Labels "__meta_docker_network_id" and so on of a network; `prefix` is "__meta_docker_". */
-void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks, struct str id);
+void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks,
+                        struct str id);
 
 #endif

@@ -8,7 +8,8 @@
 
 #define DEVICES_MAX 64 /* network interfaces of an instance */
 
-static const struct bind fields[] = { AWS_OF_MACHINES, AWS_FILTERS(.always = true), KIND_HTTP(struct aws_config) };
+static const struct bind fields[] = { AWS_OF_MACHINES, AWS_FILTERS(.always = true),
+                                      KIND_HTTP(struct aws_config) };
 
 static bool check(struct binding *b, void *config, struct err *err)
 {
@@ -52,7 +53,8 @@ static void keep_zones(struct refresh *r)
         return;
     refresh_keep(r, STR("zones"), STR("known"));
     for (const struct xml_node *z = first_of(top, "availabilityZoneInfo"); z; z = z->next)
-        refresh_keep(r, arena_printf(r->arena, "zone %.*s", STR_ARG(xml_text(z, "zoneName"))), xml_text(z, "zoneId"));
+        refresh_keep(r, arena_printf(r->arena, "zone %.*s", STR_ARG(xml_text(z, "zoneName"))),
+                     xml_text(z, "zoneId"));
 }
 
 /* ---- Labels ---- */
@@ -62,9 +64,9 @@ static struct str zone_of(const struct xml_node *instance)
     return xml_text(xml_child(instance, "placement"), "availabilityZone");
 }
 
-struct addresses { /* IPv6, of all interfaces */
-    struct str any;     /* the first */
-    struct buf all;     /* ",a,b," */
+struct addresses {                   /* IPv6, of all interfaces */
+    struct str any;                  /* the first */
+    struct buf all;                  /* ",a,b," */
     struct str primary[DEVICES_MAX]; /* by number of the device */
     size_t primary_count;
 };
@@ -72,7 +74,8 @@ struct addresses { /* IPv6, of all interfaces */
 static void find_addresses(const struct xml_node *instance, struct addresses *out)
 {
     for (const struct xml_node *i = first_of(instance, "networkInterfaceSet"); i; i = i->next) {
-        const struct xml_node *first = xml_text(i, "subnetId").n ? first_of(i, "ipv6AddressesSet") : NULL;
+        const struct xml_node *first =
+            xml_text(i, "subnetId").n ? first_of(i, "ipv6AddressesSet") : NULL;
         int64_t device = 0;
         (void)!num_parse_i64(xml_text(xml_child(i, "attachment"), "deviceIndex"), 10, &device);
         for (const struct xml_node *a = first; a; a = a->next) {
@@ -80,10 +83,12 @@ static void find_addresses(const struct xml_node *instance, struct addresses *ou
             if (out->any.n == 0)
                 out->any = ip;
             buf_printf(&out->all, "%s%.*s,", out->all.n ? "" : ",", STR_ARG(ip));
-            if (!str_eq(xml_text(a, "isPrimaryIpv6"), STR("true")) || device < 0 || device >= DEVICES_MAX)
+            if (!str_eq(xml_text(a, "isPrimaryIpv6"), STR("true")) || device < 0 ||
+                device >= DEVICES_MAX)
                 continue;
             out->primary[device] = ip;
-            out->primary_count = (size_t)device + 1 > out->primary_count ? (size_t)device + 1 : out->primary_count;
+            out->primary_count =
+                (size_t)device + 1 > out->primary_count ? (size_t)device + 1 : out->primary_count;
         }
     }
 }
@@ -92,7 +97,8 @@ static void put_addresses(struct label_draft *t, const struct addresses *a, stru
 {
     struct buf primary = { 0 };
     for (size_t i = 0; i < a->primary_count; i++)
-        buf_printf(&primary, "%s%.*s,", i ? "" : ",", STR_ARG(a->primary[i])); /* gaps tell the devices apart */
+        buf_printf(&primary, "%s%.*s,", i ? "" : ",",
+                   STR_ARG(a->primary[i])); /* gaps tell the devices apart */
     label_put(t, EC2 "default_ipv6_address", usual);
     label_put(t, EC2 "primary_ipv6_addresses", arena_str_take(t->group->arena, &primary));
     label_putf(t, EC2 "ipv6_addresses", "%.*s", STR_ARG(buf_view(&a->all)));
@@ -104,7 +110,8 @@ static void put_subnets(struct label_draft *t, const struct xml_node *instance)
     struct buf b = { 0 };
     buf_byte(&b, ',');
     for (const struct xml_node *i = first_of(instance, "networkInterfaceSet"); i; i = i->next) {
-        struct str subnet = arena_printf(t->group->arena, ",%.*s,", STR_ARG(xml_text(i, "subnetId")));
+        struct str subnet =
+            arena_printf(t->group->arena, ",%.*s,", STR_ARG(xml_text(i, "subnetId")));
         if (subnet.n > 2 && !str_contains(buf_view(&b), subnet))
             buf_str(&b, str_from(subnet, 1));
     }
@@ -118,10 +125,14 @@ static void put_instance(struct refresh *r, struct str owner, const struct xml_n
     static const struct {
         const char *label, *element;
     } texts[] = {
-        { EC2 "instance_id", "instanceId" },         { EC2 "private_ip", "privateIpAddress" },
-        { EC2 "private_dns_name", "privateDnsName" }, { EC2 "platform", "platform" },
-        { EC2 "ami", "imageId" },                    { EC2 "instance_type", "instanceType" },
-        { EC2 "instance_lifecycle", "instanceLifecycle" }, { EC2 "architecture", "architecture" },
+        { EC2 "instance_id", "instanceId" },
+        { EC2 "private_ip", "privateIpAddress" },
+        { EC2 "private_dns_name", "privateDnsName" },
+        { EC2 "platform", "platform" },
+        { EC2 "ami", "imageId" },
+        { EC2 "instance_type", "instanceType" },
+        { EC2 "instance_lifecycle", "instanceLifecycle" },
+        { EC2 "architecture", "architecture" },
         { EC2 "vpc_id", "vpcId" },
     };
     const struct aws_config *c = r->config;
@@ -144,8 +155,9 @@ static void put_instance(struct refresh *r, struct str owner, const struct xml_n
             label_put(t, EC2 "public_dns_name", xml_text(i, "dnsName"));
         }
         label_put(t, EC2 "availability_zone", zone_of(i));
-        label_putf(t, EC2 "availability_zone_id", "%.*s",
-                   STR_ARG(refresh_kept(r, arena_printf(r->arena, "zone %.*s", STR_ARG(zone_of(i))))));
+        label_putf(
+            t, EC2 "availability_zone_id", "%.*s",
+            STR_ARG(refresh_kept(r, arena_printf(r->arena, "zone %.*s", STR_ARG(zone_of(i))))));
         label_put(t, EC2 "instance_state", xml_text(xml_child(i, "instanceState"), "name"));
         put_addresses(t, &a, usual);
         if (vpc.n) {
@@ -163,8 +175,8 @@ static bool take_instances(struct refresh *r, struct str *token, struct err *err
 {
     const struct answer *answer = &r->answers[0]->answer;
     if (answer->arrived && answer->status != 200)
-        return err_set(err, ERR_UNAVAILABLE, "could not describe instances: status %d: %.*s", answer->status,
-                       STR_ARG(aws_element(buf_view(&answer->body), "Message")));
+        return err_set(err, ERR_UNAVAILABLE, "could not describe instances: status %d: %.*s",
+                       answer->status, STR_ARG(aws_element(buf_view(&answer->body), "Message")));
     const struct xml_node *top = refresh_xml(r, 0, err);
     if (!top)
         return false;

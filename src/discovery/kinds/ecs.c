@@ -4,32 +4,37 @@
 #include "discovery/kinds/rows.h"
 #include "json/writer.h"
 
-static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("20"), KIND_HTTP(struct aws_config) };
+static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("20"),
+                                      KIND_HTTP(struct aws_config) };
 
 #define META "__meta_ecs_"
 
 /* ---- Lists ---- */
 
-static const struct aws_api ecs = { "ecs", "AmazonEC2ContainerServiceV20141113" }, ec2 = { "ec2", "2016-11-15" };
+static const struct aws_api ecs = { "ecs", "AmazonEC2ContainerServiceV20141113" },
+                            ec2 = { "ec2", "2016-11-15" };
 
 #define OF_ECS(items_) .items = (items_), .ask = aws_ask_json, .api = &ecs
 #define OF_EC2(items_) .items = (items_), .xml = true, .ask = aws_ask_form, .api = &ec2
 
-static const struct list_form cluster_arns = { OF_ECS("clusterArns"), .next = "nextToken", .parameter = "nextToken" };
-static const struct list_form service_arns = { OF_ECS("serviceArns"), .next = "nextToken", .parameter = "nextToken" };
-static const struct list_form task_arns = { OF_ECS("taskArns"), .next = "nextToken", .parameter = "nextToken" };
+static const struct list_form cluster_arns = { OF_ECS("clusterArns"), .next = "nextToken",
+                                               .parameter = "nextToken" };
+static const struct list_form service_arns = { OF_ECS("serviceArns"), .next = "nextToken",
+                                               .parameter = "nextToken" };
+static const struct list_form task_arns = { OF_ECS("taskArns"), .next = "nextToken",
+                                            .parameter = "nextToken" };
 static const struct list_form clusters = { OF_ECS("clusters") };
 static const struct list_form services = { OF_ECS("services") };
 static const struct list_form tasks = { OF_ECS("tasks") };
 static const struct list_form hosts = { OF_ECS("containerInstances") };
-static const struct list_form interfaces = { OF_EC2("networkInterfaceSet.item"), .next = "nextToken",
-                                             .parameter = "NextToken" };
+static const struct list_form interfaces = { OF_EC2("networkInterfaceSet.item"),
+                                             .next = "nextToken", .parameter = "NextToken" };
 static const struct list_form reservations = { OF_EC2("reservationSet.item"), .next = "nextToken",
                                                .parameter = "NextToken" };
 
 struct ecs_look {
-    json_t *arns, *tasks; /* arrays: clusters; all tasks */
-    json_t *clusters, *services; /* by ARN; by "<cluster's ARN> <name>" */
+    json_t *arns, *tasks;                   /* arrays: clusters; all tasks */
+    json_t *clusters, *services;            /* by ARN; by "<cluster's ARN> <name>" */
     json_t *hosts, *interfaces, *instances; /* by ARN; by identifier; by identifier */
 };
 
@@ -38,14 +43,15 @@ static struct ecs_look *look_of(const struct refresh *r)
     return ((const struct aws_look *)r->memory)->own;
 }
 
-static void add_list(struct refresh *r, const char *action, const struct list_form *form, struct str body)
+static void add_list(struct refresh *r, const char *action, const struct list_form *form,
+                     struct str body)
 {
     lists_add(r, (struct list_query){ .url = str_c(action), .form = form, .body = body });
 }
 
 /* One call for every `at_once` of the ARNs. `cluster` is empty for clusters themselves. */
-static void add_batches(struct refresh *r, const char *action, const struct list_form *form, struct str cluster,
-                        const json_t *arns, size_t at_once)
+static void add_batches(struct refresh *r, const char *action, const struct list_form *form,
+                        struct str cluster, const json_t *arns, size_t at_once)
 {
     for (size_t i = 0; i < json_array_size(arns); i += at_once) {
         struct buf b = { 0 };
@@ -53,21 +59,23 @@ static void add_batches(struct refresh *r, const char *action, const struct list
             buf_printf(&b, "\"cluster\":%s,", js_quote(r->arena, cluster));
         buf_printf(&b, "\"%s\":[", form->items);
         for (size_t k = i; k < i + at_once && k < json_array_size(arns); k++)
-            buf_printf(&b, "%s%s", k > i ? "," : "", js_quote(r->arena, js_text(json_array_get(arns, k))));
+            buf_printf(&b, "%s%s", k > i ? "," : "",
+                       js_quote(r->arena, js_text(json_array_get(arns, k))));
         buf_c(&b, form == &hosts ? "]" : "],\"include\":[\"TAGS\"]");
         add_list(r, action, form, arena_str_take(r->arena, &b));
     }
 }
 
 /* The same of EC2, whose calls take "InstanceId.1=i-1&InstanceId.2=i-2". */
-static void add_ec2_batches(struct refresh *r, const char *action, const struct list_form *form, const char *name,
-                            const json_t *ids)
+static void add_ec2_batches(struct refresh *r, const char *action, const struct list_form *form,
+                            const char *name, const json_t *ids)
 {
     const size_t at_once = 200;
     for (size_t i = 0; i < json_array_size(ids); i += at_once) {
         struct buf b = { 0 };
         for (size_t k = i; k < i + at_once && k < json_array_size(ids); k++)
-            http_form_add(&b, arena_printf(r->arena, "%s.%zu", name, k - i + 1).p, js_text(json_array_get(ids, k)));
+            http_form_add(&b, arena_printf(r->arena, "%s.%zu", name, k - i + 1).p,
+                          js_text(json_array_get(ids, k)));
         add_list(r, action, form, arena_str_take(r->arena, &b));
     }
 }
@@ -114,7 +122,8 @@ static void plan_details(struct refresh *r)
 
 static struct str service_key(struct refresh *r, const json_t *of_cluster, struct str name)
 {
-    return arena_printf(r->arena, "%.*s %.*s", STR_ARG(js_str(of_cluster, "clusterArn")), STR_ARG(name));
+    return arena_printf(r->arena, "%.*s %.*s", STR_ARG(js_str(of_cluster, "clusterArn")),
+                        STR_ARG(name));
 }
 
 /* The network interface of a task that has one of its own. */
@@ -136,13 +145,15 @@ static void plan_hosts(struct refresh *r)
     l->services = refresh_own(r, json_object());
     for (size_t i = 0; i < json_array_size(all); i++) {
         json_t *service = json_array_get(all, i);
-        json_object_set(l->services, service_key(r, service, js_str(service, "serviceName")).p, service);
+        json_object_set(l->services, service_key(r, service, js_str(service, "serviceName")).p,
+                        service);
     }
     l->tasks = lists_all(r, &tasks); /* those of a cluster stand together */
     for (size_t i = 0; i < json_array_size(l->tasks); i++) {
         const json_t *t = json_array_get(l->tasks, i), *next = json_array_get(l->tasks, i + 1);
         json_t *arn = json_object_get(t, "containerInstanceArn");
-        struct str id = detail(attachment_of(t), "networkInterfaceId"), cluster = js_str(t, "clusterArn");
+        struct str id = detail(attachment_of(t), "networkInterfaceId"),
+                   cluster = js_str(t, "clusterArn");
         if (id.n)
             json_array_append_new(ids, json_stringn(id.p, id.n));
         if (arn && !js_get(seen, js_text(arn))) {
@@ -163,7 +174,8 @@ static void plan_instances(struct refresh *r)
     json_t *ids = refresh_own(r, json_array()), *all = lists_all(r, &hosts);
     l->hosts = refresh_index(r, all, "containerInstanceArn");
     l->interfaces = refresh_index(r, lists_all(r, &interfaces), "networkInterfaceId");
-    for (size_t i = 0; i < json_array_size(all); i++) /* jansson appends nothing for one that has none */
+    for (size_t i = 0; i < json_array_size(all);
+         i++) /* jansson appends nothing for one that has none */
         json_array_append(ids, json_object_get(json_array_get(all, i), "ec2InstanceId"));
     add_ec2_batches(r, "DescribeInstances", &reservations, "InstanceId", ids);
 }
@@ -172,7 +184,8 @@ static json_t *index_instances(struct refresh *r)
 {
     json_t *all = lists_all(r, &reservations), *instances = refresh_own(r, json_array());
     for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *some = json_object_get(json_object_get(json_array_get(all, i), "instancesSet"), "item");
+        json_t *some =
+            json_object_get(json_object_get(json_array_get(all, i), "instancesSet"), "item");
         (json_is_array(some) ? json_array_extend : json_array_append)(instances, some);
     }
     return refresh_index(r, instances, "instanceId");
@@ -183,7 +196,9 @@ static json_t *index_instances(struct refresh *r)
 static void put_service(struct label_draft *t, const json_t *service)
 {
     static const struct label_path paths[] = {
-        { META "service", "serviceName" }, { META "service_arn", "serviceArn" }, { META "service_status", "status" },
+        { META "service", "serviceName" },
+        { META "service_arn", "serviceArn" },
+        { META "service_status", "status" },
     };
     label_put_paths(t, paths, ARRAY_LEN(paths), service);
     aws_put_tags(t, META "tag_service_", json_object_get(service, "tags"));
@@ -210,11 +225,14 @@ static void put_task(struct refresh *r, const struct ecs_look *l, const json_t *
         { META "ec2_instance_private_ip", "privateIpAddress" },
         { META "ec2_instance_public_ip", "ipAddress" },
     };
-    const json_t *attachment = attachment_of(task), *cluster = js_get(l->clusters, js_str(task, "clusterArn"));
-    struct str host = js_str(js_get(l->hosts, js_str(task, "containerInstanceArn")), "ec2InstanceId");
+    const json_t *attachment = attachment_of(task),
+                 *cluster = js_get(l->clusters, js_str(task, "clusterArn"));
+    struct str host =
+        js_str(js_get(l->hosts, js_str(task, "containerInstanceArn")), "ec2InstanceId");
     const json_t *instance = js_get(l->instances, host);
     const json_t *interface = js_get(l->interfaces, detail(attachment, "networkInterfaceId"));
-    struct str address = attachment ? detail(attachment, "privateIPv4Address") : js_str(instance, "privateIpAddress");
+    struct str address = attachment ? detail(attachment, "privateIPv4Address")
+                                    : js_str(instance, "privateIpAddress");
     struct str group = js_str(task, "group"), first;
     if (address.n == 0)
         return;
@@ -225,9 +243,11 @@ static void put_task(struct refresh *r, const struct ecs_look *l, const json_t *
     label_put(t, META "region", r->targets.source);
     label_put(t, META "network_mode", attachment ? STR("awsvpc") : STR("bridge"));
     label_put(t, META "ip_address", address);
-    label_put(t, META "subnet_id", attachment ? detail(attachment, "subnetId") : js_str(instance, "subnetId"));
+    label_put(t, META "subnet_id",
+              attachment ? detail(attachment, "subnetId") : js_str(instance, "subnetId"));
     label_put(t, META "public_ip",
-              attachment ? js_text(js_at(interface, "association.publicIp")) : js_str(instance, "ipAddress"));
+              attachment ? js_text(js_at(interface, "association.publicIp"))
+                         : js_str(instance, "ipAddress"));
     label_put(t, META "ec2_instance_id", host);
     aws_put_tags(t, META "tag_cluster_", json_object_get(cluster, "tags"));
     aws_put_tags(t, META "tag_task_", json_object_get(task, "tags"));

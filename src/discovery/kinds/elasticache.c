@@ -3,7 +3,8 @@
 #include "discovery/kinds/aws_api.h"
 #include "discovery/kinds/rows.h"
 
-static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"), KIND_HTTP(struct aws_config) };
+static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"),
+                                      KIND_HTTP(struct aws_config) };
 
 #define META       "__meta_elasticache_"
 #define CLUSTER    META "cache_cluster_"
@@ -11,7 +12,8 @@ static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"), KI
 
 /* Upstream's names are followed where they lack an underscore. */
 static const char of_serverless[] =
-    "ARN ServerlessCacheName=name Status Engine FullEngineVersion MajorEngineVersion Description CreateTime KmsKeyId "
+    "ARN ServerlessCacheName=name Status Engine FullEngineVersion MajorEngineVersion Description "
+    "CreateTime KmsKeyId "
     "UserGroupId DailySnapshotTime SnapshotRetentionLimit Endpoint.Address Endpoint.Port "
     "ReaderEndpoint.Address=endpoint_reader_address ReaderEndpoint.Port=endpoint_reader_port "
     "CacheUsageLimits.DataStorage.Maximum=cache_usage_limit_data_storagemaximum "
@@ -21,18 +23,25 @@ static const char of_serverless[] =
     "CacheUsageLimits.ECPUPerSecond.Minimum=cache_usage_limit_ecpu_per_secondminimum";
 static const char of_cluster[] =
     "ARN CacheClusterId CacheClusterStatus AtRestEncryptionEnabled AuthTokenEnabled "
-    "AuthTokenLastModifiedDate=auth_token_last_modified AutoMinorVersionUpgrade CacheClusterCreateTime CacheNodeType "
-    "CacheParameterGroup.CacheParameterGroupName=cache_parameter_group CacheSubnetGroupName ClientDownloadLandingPage "
-    "ConfigurationEndpoint.Address ConfigurationEndpoint.Port Engine EngineVersion IpDiscovery NetworkType "
+    "AuthTokenLastModifiedDate=auth_token_last_modified AutoMinorVersionUpgrade "
+    "CacheClusterCreateTime CacheNodeType "
+    "CacheParameterGroup.CacheParameterGroupName=cache_parameter_group CacheSubnetGroupName "
+    "ClientDownloadLandingPage "
+    "ConfigurationEndpoint.Address ConfigurationEndpoint.Port Engine EngineVersion IpDiscovery "
+    "NetworkType "
     "NotificationConfiguration.TopicArn=notification_topic_arn "
-    "NotificationConfiguration.TopicStatus=notification_topic_status NumCacheNodes PreferredAvailabilityZone "
-    "PreferredMaintenanceWindow PreferredOutpostArn ReplicationGroupId ReplicationGroupLogDeliveryEnabled "
+    "NotificationConfiguration.TopicStatus=notification_topic_status NumCacheNodes "
+    "PreferredAvailabilityZone "
+    "PreferredMaintenanceWindow PreferredOutpostArn ReplicationGroupId "
+    "ReplicationGroupLogDeliveryEnabled "
     "SnapshotRetentionLimit SnapshotWindow TransitEncryptionEnabled TransitEncryptionMode "
-    "PendingModifiedValues.AuthTokenStatus PendingModifiedValues.CacheNodeType PendingModifiedValues.EngineVersion "
+    "PendingModifiedValues.AuthTokenStatus PendingModifiedValues.CacheNodeType "
+    "PendingModifiedValues.EngineVersion "
     "PendingModifiedValues.NumCacheNodes PendingModifiedValues.TransitEncryptionEnabled "
     "PendingModifiedValues.TransitEncryptionMode";
 static const char of_node[] =
-    "CacheNodeId=id CacheNodeStatus=status CacheNodeCreateTime=create_time CustomerAvailabilityZone=availability_zone "
+    "CacheNodeId=id CacheNodeStatus=status CacheNodeCreateTime=create_time "
+    "CustomerAvailabilityZone=availability_zone "
     "CustomerOutpostArn SourceCacheNodeId ParameterGroupStatus Endpoint.Address Endpoint.Port";
 
 static const struct aws_api api = { "elasticache", "2015-02-02" };
@@ -62,15 +71,16 @@ static const struct list_form tags_form = {
 static void add_caches(struct refresh *r, bool serverless, struct str name)
 {
     struct buf body = { 0 };
-    http_form_add(&body, serverless ? "MaxResults" : "MaxRecords", serverless ? STR("50") : STR("100"));
+    http_form_add(&body, serverless ? "MaxResults" : "MaxRecords",
+                  serverless ? STR("50") : STR("100"));
     if (!serverless)
         http_form_add(&body, "ShowCacheNodeInfo", STR("true"));
     if (name.n)
         http_form_add(&body, serverless ? "ServerlessCacheName" : "CacheClusterId", name);
-    lists_add(r,
-              (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches") : STR("DescribeCacheClusters"),
-                                   .form = serverless ? &serverless_form : &clusters_form,
-                                   .body = arena_str_take(r->arena, &body) });
+    lists_add(r, (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches")
+                                                        : STR("DescribeCacheClusters"),
+                                      .form = serverless ? &serverless_form : &clusters_form,
+                                      .body = arena_str_take(r->arena, &body) });
 }
 
 /* "arn:aws:elasticache:<region>:<account>:serverlesscache:<name>", or :replicationgroup:. Others are ignored. */
@@ -81,7 +91,8 @@ static bool take_apart(struct str arn, bool *serverless, struct str *name)
         if (!str_split(&arn, ':', i == 5 ? &type : &part))
             return false;
     *serverless = str_eq(type, STR("serverlesscache"));
-    return (*serverless || str_eq(type, STR("replicationgroup"))) && str_split(&arn, ':', name) && name->n;
+    return (*serverless || str_eq(type, STR("replicationgroup"))) && str_split(&arn, ':', name) &&
+           name->n;
 }
 
 /* The configured ones; all of a sort of which none is configured. */
@@ -129,12 +140,14 @@ static void put_endpoint(struct label_draft *t, const json_t *endpoint)
 {
     struct str port = js_str(endpoint, "Port");
     if (js_str(endpoint, "Address").n && port.n)
-        label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(endpoint, "Address")), STR_ARG(port));
+        label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(endpoint, "Address")),
+                   STR_ARG(port));
 }
 
 static void put_serverless(struct refresh *r, const json_t *cache, const json_t *tags)
 {
-    const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId"), *subnets = js_at(cache, "SubnetIds.SubnetId");
+    const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId"),
+                 *subnets = js_at(cache, "SubnetIds.SubnetId");
     struct label_draft *t = refresh_target(r);
     label_put(t, META "deployment_option", STR("serverless"));
     aws_put_members(t, SERVERLESS, of_serverless, cache);
@@ -156,26 +169,33 @@ static void put_log_deliveries(struct label_draft *t, const json_t *all)
         { CLUSTER "log_delivery_configuration_log_type_", "LogType" },
         { CLUSTER "log_delivery_configuration_status_", "Status" },
         { CLUSTER "log_delivery_configuration_message_", "Message" },
-        { CLUSTER "log_delivery_configuration_log_group_", "DestinationDetails.CloudWatchLogsDetails.LogGroup" },
-        { CLUSTER "log_delivery_configuration_delivery_stream_", "DestinationDetails.KinesisFirehoseDetails.DeliveryStream" },
+        { CLUSTER "log_delivery_configuration_log_group_",
+          "DestinationDetails.CloudWatchLogsDetails.LogGroup" },
+        { CLUSTER "log_delivery_configuration_delivery_stream_",
+          "DestinationDetails.KinesisFirehoseDetails.DeliveryStream" },
     };
     for (size_t i = 0; i < js_count(all); i++)
         for (size_t k = 0; k < ARRAY_LEN(rows); k++)
             put_numbered(t, rows[k].prefix, i, js_text(js_at(js_item(all, i), rows[k].path)));
 }
 
-static void put_node(struct refresh *r, const json_t *cluster, const json_t *tags, const json_t *node)
+static void put_node(struct refresh *r, const json_t *cluster, const json_t *tags,
+                     const json_t *node)
 {
-    const json_t *security = js_at(cluster, "SecurityGroups.member"), *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
+    const json_t *security = js_at(cluster, "SecurityGroups.member"),
+                 *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
     struct str removed = js_text(gone), list = js_tags(r->arena, gone, STR(","));
     struct label_draft *t = refresh_target(r);
     label_put(t, META "deployment_option", STR("node"));
     aws_put_members(t, CLUSTER, of_cluster, cluster);
-    label_put(t, CLUSTER "pending_modified_values_cache_node_ids_to_remove", list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
+    label_put(t, CLUSTER "pending_modified_values_cache_node_ids_to_remove",
+              list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
     put_log_deliveries(t, js_at(cluster, "LogDeliveryConfigurations.LogDeliveryConfiguration"));
     for (size_t i = 0; i < js_count(security); i++) {
-        put_numbered(t, CLUSTER "security_group_membership_id_", i, js_str(js_item(security, i), "SecurityGroupId"));
-        put_numbered(t, CLUSTER "security_group_membership_status_", i, js_str(js_item(security, i), "Status"));
+        put_numbered(t, CLUSTER "security_group_membership_id_", i,
+                     js_str(js_item(security, i), "SecurityGroupId"));
+        put_numbered(t, CLUSTER "security_group_membership_status_", i,
+                     js_str(js_item(security, i), "Status"));
     }
     aws_put_tags(t, CLUSTER "tag_", tags);
     aws_put_members(t, CLUSTER "node_", of_node, node);
@@ -188,7 +208,8 @@ static void put_caches(struct refresh *r)
     for (size_t i = 0; i < (size_t)r->state; i++)
         put_serverless(r, json_array_get(look->own, i), lists_items(r, i));
     for (size_t i = (size_t)r->state; i < json_array_size(look->own); i++) {
-        const json_t *cluster = json_array_get(look->own, i), *nodes = js_at(cluster, "CacheNodes.CacheNode");
+        const json_t *cluster = json_array_get(look->own, i),
+                     *nodes = js_at(cluster, "CacheNodes.CacheNode");
         for (size_t k = 0; k < js_count(nodes); k++)
             put_node(r, cluster, lists_items(r, i), js_item(nodes, k));
     }

@@ -29,12 +29,14 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 #define INSTANCE "__meta_eureka_app_instance_"
 
-static void put_port(struct label_draft *t, const struct xml_node *port, const char *name, const char *enabled)
+static void put_port(struct label_draft *t, const struct xml_node *port, const char *name,
+                     const char *enabled)
 {
     if (!port)
         return;
     label_put(t, name, port->text);
-    label_put_bool(t, enabled, str_eq(port->enabled, STR("true")) || str_eq(port->enabled, STR("1")));
+    label_put_bool(t, enabled,
+                   str_eq(port->enabled, STR("true")) || str_eq(port->enabled, STR("1")));
 }
 
 /* Elements of any name, with their content as it is written. */
@@ -61,7 +63,8 @@ static void put_instance(struct label_draft *t, struct str app, const struct xml
         { "instance", "instanceId" },
     };
     const struct xml_node *port = xml_child(i, "port"), *center = xml_child(i, "dataCenterInfo");
-    struct str host = xml_text(i, "hostName"), number = port ? port->text : STR("80"), country = xml_text(i, "countryId");
+    struct str host = xml_text(i, "hostName"), number = port ? port->text : STR("80"),
+               country = xml_text(i, "countryId");
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
     label_putf(t, "__address__", v6 ? "[%.*s]:%.*s" : "%.*s:%.*s", STR_ARG(host), STR_ARG(number));
     label_put(t, "__meta_eureka_app_name", app);
@@ -86,7 +89,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     if (!apps)
         return REFRESH_FAILED;
     for (const struct xml_node *app = apps->first; app; app = app->next)
-        for (const struct xml_node *i = str_eq(app->name, STR("application")) ? app->first : NULL; i; i = i->next)
+        for (const struct xml_node *i = str_eq(app->name, STR("application")) ? app->first : NULL;
+             i; i = i->next)
             if (str_eq(i->name, STR("instance")))
                 put_instance(refresh_target(r), xml_text(app, "name"), i);
     return REFRESH_DONE;

@@ -20,7 +20,8 @@ struct file_config {
 
 static const struct bind fields[] = {
     BIND_STRS(struct file_config, files, "files",
-              "Files of targets (.json, .yml, .yaml); the last element may hold one *.", .always = true),
+              "Files of targets (.json, .yml, .yaml); the last element may hold one *.",
+              .always = true),
     KIND_REFRESH(struct file_config, "5m"),
 };
 
@@ -43,10 +44,12 @@ static bool check(struct binding *b, void *config, struct err *err)
     const struct file_config *c = config;
     (void)b;
     if (c->files.n == 0)
-        return err_set(err, ERR_INVALID, "file service discovery config must contain at least one path name");
+        return err_set(err, ERR_INVALID,
+                       "file service discovery config must contain at least one path name");
     for (size_t i = 0; i < c->files.n; i++)
         if (!name_is_valid(c->files.v[i]))
-            return err_set(err, ERR_INVALID, "path name %s is not valid for file discovery", bind_quote(c->files.v[i]).text);
+            return err_set(err, ERR_INVALID, "path name %s is not valid for file discovery",
+                           bind_quote(c->files.v[i]).text);
     return true;
 }
 
@@ -79,10 +82,12 @@ struct file_sd {
     mono_ms refresh;
 };
 
-static bool read_list(struct arena *a, struct str path, struct str text, struct target_list *out, struct err *err)
+static bool read_list(struct arena *a, struct str path, struct str text, struct target_list *out,
+                      struct err *err)
 {
     bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
-    return json ? target_list_read_json(a, text, out, err) : target_list_read_yaml(a, text, out, err);
+    return json ? target_list_read_json(a, text, out, err)
+                : target_list_read_yaml(a, text, out, err);
 }
 
 /* False: it is as it was. */
@@ -96,21 +101,24 @@ static bool read_file(struct mechanism *m, struct str path, size_t *groups)
     struct fs_stat st;
     arena_init(&scratch, ARENA_NO_LIMIT);
     /* What has no size is not opened: a pipe would keep the thread. */
-    bool ok = fs->stat(fs, path, &st, &err) && (st.size_bytes == 0 || fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err)) &&
+    bool ok = fs->stat(fs, path, &st, &err) &&
+              (st.size_bytes == 0 || fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err)) &&
               read_list(&scratch, path, buf_view(&text), &list, &err);
     for (size_t i = 0; ok && i < list.n; i++) {
-        const struct target_group *g = target_list_group(&scratch, &list, i, "__meta_filepath", path, &err);
+        const struct target_group *g =
+            target_list_group(&scratch, &list, i, "__meta_filepath", path, &err);
         ok = g != NULL;
         if (g)
             mechanism_put_group(m, g);
     }
     if (ok) {
         *groups = list.n;
-        gauge_set(metric_vec_gauge(m->world->stats->file_mtime, &path), (double)(st.mtime_ms / 1000));
+        gauge_set(metric_vec_gauge(m->world->stats->file_mtime, &path),
+                  (double)(st.mtime_ms / 1000));
     } else {
         counter_add_shared(&m->world->stats->file_read_errors, 1);
-        log_error("Error reading file", LOG_STR("path", path), LOG_ERR(&err), LOG_CSTR("discovery", "file"),
-                  LOG_STR("config", m->consumer));
+        log_error("Error reading file", LOG_STR("path", path), LOG_ERR(&err),
+                  LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
     buf_deinit(&text);
     arena_deinit(&scratch);
@@ -144,10 +152,12 @@ static void list_files(struct mechanism *m, struct arena *a, struct buf *names)
     const struct file_config *c = (const void *)m->config;
     for (size_t i = 0; i < c->files.n; i++) {
         struct err err = { 0 };
-        struct str pattern = str_contains(c->files.v[i], STR("*")) ? http_path_clean(a, c->files.v[i]) : c->files.v[i]; /* as Go's Glob */
+        struct str pattern = str_contains(c->files.v[i], STR("*"))
+                                 ? http_path_clean(a, c->files.v[i])
+                                 : c->files.v[i]; /* as Go's Glob */
         if (!glob_list(m->world->fs, pattern, names, &err))
-            log_error("Error expanding glob", LOG_STR("glob", c->files.v[i]), LOG_ERR(&err), LOG_CSTR("discovery", "file"),
-                      LOG_STR("config", m->consumer));
+            log_error("Error expanding glob", LOG_STR("glob", c->files.v[i]), LOG_ERR(&err),
+                      LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
 }
 
@@ -209,7 +219,8 @@ static void wake(struct mechanism *m)
     if (refresh) {
         drop_folders(f);
         watch_folders(f);
-        f->refresh = mono_add(m->now, m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_USUAL);
+        f->refresh =
+            mono_add(m->now, m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_USUAL);
     }
     m->wake = refresh ? mono_min(f->refresh, mono_add(m->now, SETTLE_MS)) : f->refresh;
 }
@@ -237,8 +248,8 @@ static void answer(struct mechanism *m, struct ask *a)
     struct file_sd *f = (struct file_sd *)m;
     const struct file_config *c = (const void *)m->config;
     counter_add_shared(&m->world->stats->file_watcher_errors, 1);
-    log_error("Error adding file watch", LOG_STR("path", a->url), LOG_ERR(&a->answer.err), LOG_CSTR("discovery", "file"),
-              LOG_STR("config", m->consumer));
+    log_error("Error adding file watch", LOG_STR("path", a->url), LOG_ERR(&a->answer.err),
+              LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     for (size_t i = 0; i < c->files.n; i++)
         if (f->folders[i] == a)
             f->folders[i] = NULL;

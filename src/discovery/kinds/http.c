@@ -29,7 +29,8 @@ static bool take(struct refresh *r, const struct http_config *c, struct err *err
         !target_list_read_json(r->arena, body, &list, err))
         return false;
     for (size_t i = 0; i < list.n; i++) {
-        const struct target_group *g = target_list_group(r->arena, &list, i, "__meta_url", c->url, err);
+        const struct target_group *g =
+            target_list_group(r->arena, &list, i, "__meta_url", c->url, err);
         if (!g)
             return false;
         refresh_put_group(r, g);

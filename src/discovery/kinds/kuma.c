@@ -13,10 +13,12 @@ struct kuma_config {
 static const struct bind fields[] = {
     KIND_HTTP(struct kuma_config),
     KIND_REFRESH(struct kuma_config, "15s"),
-    BIND_SCALAR(struct kuma_config, fetch_timeout_ms, "fetch_timeout", "How long the server may wait for news.",
-                &duration_scalar, .fallback = "2m"),
-    BIND_STR(struct kuma_config, server, "server", "URL of the control plane's monitoring assignment server."),
-    BIND_STR(struct kuma_config, client_id, "client_id", "Who we are to the control plane; the host's name if empty."),
+    BIND_SCALAR(struct kuma_config, fetch_timeout_ms, "fetch_timeout",
+                "How long the server may wait for news.", &duration_scalar, .fallback = "2m"),
+    BIND_STR(struct kuma_config, server, "server",
+             "URL of the control plane's monitoring assignment server."),
+    BIND_STR(struct kuma_config, client_id, "client_id",
+             "Who we are to the control plane; the host's name if empty."),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -28,7 +30,8 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (!kind_parse_url(b, c->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "kuma SD server must not be empty and have a scheme: %.*s", STR_ARG(c->server));
+        return err_set(err, ERR_INVALID, "kuma SD server must not be empty and have a scheme: %.*s",
+                       STR_ARG(c->server));
     return kind_check_http(b, config, err);
 }
 
@@ -54,8 +57,9 @@ static void ask(struct refresh *r)
     struct str version = refresh_kept(r, STR("version")), nonce = refresh_kept(r, STR("nonce"));
     struct buf body = { 0 }, timeout = { 0 };
     duration_write(&timeout, c->fetch_timeout_ms);
-    struct ask *a = refresh_getf(r, "%.*s/v3/discovery:monitoringassignments?fetch-timeout=%s",
-                                 STR_ARG(url_without_slash(c->server)), arena_str_take(r->arena, &timeout).p);
+    struct ask *a =
+        refresh_getf(r, "%.*s/v3/discovery:monitoringassignments?fetch-timeout=%s",
+                     STR_ARG(url_without_slash(c->server)), arena_str_take(r->arena, &timeout).p);
     buf_byte(&body, '{');
     if (version.n)
         buf_printf(&body, "\"version_info\":%s,", js_quote(r->arena, version));
@@ -75,11 +79,14 @@ static bool take(struct refresh *r, struct err *err)
     if (!answer)
         return false;
     const json_t *resources = json_object_get(answer, "resources");
-    struct str type = js_str(answer, "type_url"), version = js_str(answer, "version_info"), nonce = js_str(answer, "nonce");
+    struct str type = js_str(answer, "type_url"), version = js_str(answer, "version_info"),
+               nonce = js_str(answer, "nonce");
     if (!str_eq(type, STR(TYPE_URL)))
-        return err_set(err, ERR_INVALID, "received invalid typeURL for Kuma MADS v1 Resource: %.*s", STR_ARG(type));
+        return err_set(err, ERR_INVALID, "received invalid typeURL for Kuma MADS v1 Resource: %.*s",
+                       STR_ARG(type));
     for (size_t i = 0; i < json_array_size(resources); i++) {
-        const json_t *assignment = json_array_get(resources, i), *targets = json_object_get(assignment, "targets");
+        const json_t *assignment = json_array_get(resources, i),
+                     *targets = json_object_get(assignment, "targets");
         for (size_t k = 0; k < json_array_size(targets); k++)
             put_target(refresh_target(r), assignment, json_array_get(targets, k));
     }

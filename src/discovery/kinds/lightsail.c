@@ -24,16 +24,19 @@ static void put_instance(struct refresh *r, const json_t *i)
     label_put_address(t, js_str(i, "privateIpAddress"), r->m->config->port);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
     label_put(t, META "region", r->targets.source);
-    label_put(t, META "ipv6_addresses", js_tags(r->arena, json_object_get(i, "ipv6Addresses"), STR(",")));
+    label_put(t, META "ipv6_addresses",
+              js_tags(r->arena, json_object_get(i, "ipv6Addresses"), STR(",")));
     aws_put_tags(t, META "tag_", json_object_get(i, "tags"));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     static const struct aws_api api = { "lightsail", "Lightsail_20161128" };
-    static const struct list_form form = {
-        .items = "instances", .next = "nextPageToken", .parameter = "pageToken", .ask = aws_ask_json, .api = &api
-    };
+    static const struct list_form form = { .items = "instances",
+                                           .next = "nextPageToken",
+                                           .parameter = "pageToken",
+                                           .ask = aws_ask_json,
+                                           .api = &api };
     static const struct list_query list = { .url = STR_INIT("GetInstances"), .form = &form };
     enum refresh_next next = aws_sign_in(r, "lightsail", err);
     return next == REFRESH_DONE ? lists_each(r, &list, 1, put_instance, err) : next;

@@ -11,7 +11,8 @@ static const struct bind fields[] = {
     KIND_HTTP(struct linode_config),
     KIND_REFRESH(struct linode_config, "1m", .always = true),
     KIND_PORT(struct linode_config, "80"),
-    BIND_STR(struct linode_config, tag_separator, "tag_separator", "Between the tags in __meta_linode_tags.", .fallback = ","),
+    BIND_STR(struct linode_config, tag_separator, "tag_separator",
+             "Between the tags in __meta_linode_tags.", .fallback = ","),
     BIND_STR(struct linode_config, region, "region", "Only this region; all if empty."),
 };
 
@@ -30,7 +31,8 @@ static void add(struct buf *b, struct str separator, struct str text)
     buf_str(b, separator);
 }
 
-static void sort_ips(const json_t *instance, const json_t *known, struct str separator, struct ips *out)
+static void sort_ips(const json_t *instance, const json_t *known, struct str separator,
+                     struct ips *out)
 {
     const json_t *own = json_object_get(instance, "ipv4");
     for (size_t i = 0; i < json_array_size(own); i++) {
@@ -52,7 +54,8 @@ static void put_reverse(struct label_draft *t, const char *label, const json_t *
 }
 
 /* The instance's own IPv6 address, and the ranges that are routed to it. */
-static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t *ips, const json_t *ranges, struct str separator)
+static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t *ips,
+                     const json_t *ranges, struct str separator)
 {
     struct str rest = js_str(instance, "ipv6"), own;
     struct buf all = { 0 };
@@ -64,7 +67,9 @@ static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t
     for (size_t i = 0; i < json_array_size(ranges); i++) {
         const json_t *range = json_array_get(ranges, i);
         if (str_eq(js_str(range, "route_target"), own))
-            add(&all, separator, arena_printf(t->group->arena, "%.*s/%lld", STR_ARG(js_str(range, "range")), (long long)js_i64(range, "prefix")));
+            add(&all, separator,
+                arena_printf(t->group->arena, "%.*s/%lld", STR_ARG(js_str(range, "range")),
+                             (long long)js_i64(range, "prefix")));
     }
     label_put(t, META "ipv6_ranges", arena_str_take(t->group->arena, &all));
 }
@@ -72,13 +77,21 @@ static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t
 static void put_instance(struct refresh *r, const json_t *instance)
 {
     static const struct label_path paths[] = {
-        { META "instance_id", "id" }, { META "instance_label", "label" }, { META "image", "image" },
-        { META "region", "region" },  { META "type", "type" },            { META "status", "status" },
-        { META "group", "group" },    { META "gpus", "specs.gpus" },      { META "hypervisor", "hypervisor" },
+        { META "instance_id", "id" },
+        { META "instance_label", "label" },
+        { META "image", "image" },
+        { META "region", "region" },
+        { META "type", "type" },
+        { META "status", "status" },
+        { META "group", "group" },
+        { META "gpus", "specs.gpus" },
+        { META "hypervisor", "hypervisor" },
         { META "specs_vcpus", "specs.vcpus" },
     };
     static const struct label_path mebibytes[] = {
-        { META "specs_disk_bytes", "disk" }, { META "specs_memory_bytes", "memory" }, { META "specs_transfer_bytes", "transfer" },
+        { META "specs_disk_bytes", "disk" },
+        { META "specs_memory_bytes", "memory" },
+        { META "specs_transfer_bytes", "transfer" },
     };
     const struct linode_config *c = r->config;
     const json_t *all = lists_items(r, 1);
@@ -89,15 +102,21 @@ static void put_instance(struct refresh *r, const json_t *instance)
     sort_ips(instance, all, c->tag_separator, &ips);
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
     for (size_t i = 0; i < ARRAY_LEN(mebibytes); i++)
-        label_put_i64(t, mebibytes[i].label, (int64_t)((uint64_t)js_i64(json_object_get(instance, "specs"), mebibytes[i].path) << 20));
-    label_put(t, META "backups", js_bool(json_object_get(instance, "backups"), "enabled") ? STR("enabled") : STR("disabled"));
+        label_put_i64(
+            t, mebibytes[i].label,
+            (int64_t)((uint64_t)js_i64(json_object_get(instance, "specs"), mebibytes[i].path)
+                      << 20));
+    label_put(t, META "backups",
+              js_bool(json_object_get(instance, "backups"), "enabled") ? STR("enabled")
+                                                                       : STR("disabled"));
     label_put_address(t, js_str(ips.public, "address"), c->common.port);
     label_put(t, META "public_ipv4", js_str(ips.public, "address"));
     label_put(t, META "private_ipv4", js_str(ips.private, "address"));
     put_reverse(t, META "public_ipv4_rdns", ips.public);
     put_reverse(t, META "private_ipv4_rdns", ips.private);
     put_ipv6(t, instance, all, lists_items(r, 2), c->tag_separator);
-    label_put(t, META "tags", js_tags(r->arena, json_object_get(instance, "tags"), c->tag_separator));
+    label_put(t, META "tags",
+              js_tags(r->arena, json_object_get(instance, "tags"), c->tag_separator));
     label_put(t, META "extra_ips", arena_str_take(r->arena, &ips.extra));
 }
 
@@ -105,13 +124,17 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     static const struct list_form form = { .items = "data", .pages = "pages", .parameter = "page" };
     static const struct list_query lists[] = {
-        { .url = STR_INIT("https://api.linode.com/v4/linode/instances?page_size=500"), .form = &form },
-        { .url = STR_INIT("https://api.linode.com/v4/networking/ips?page_size=500"), .form = &form },
-        { .url = STR_INIT("https://api.linode.com/v4/networking/ipv6/ranges?page_size=500"), .form = &form },
+        { .url = STR_INIT("https://api.linode.com/v4/linode/instances?page_size=500"),
+          .form = &form },
+        { .url = STR_INIT("https://api.linode.com/v4/networking/ips?page_size=500"),
+          .form = &form },
+        { .url = STR_INIT("https://api.linode.com/v4/networking/ipv6/ranges?page_size=500"),
+          .form = &form },
     };
     const struct linode_config *c = r->config;
     if (r->round == 0 && c->region.n)
-        lists_header(r, "X-Filter", arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
+        lists_header(r, "X-Filter",
+                     arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
     r->failures = &r->m->world->stats->linode_failures;
     r->targets.source = STR("Linode");
     return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);

@@ -11,10 +11,12 @@ struct marathon_config {
 };
 
 static const struct bind fields[] = {
-    BIND_STRS(struct marathon_config, servers, "servers", "URLs of the servers; one of them is asked."),
+    BIND_STRS(struct marathon_config, servers, "servers",
+              "URLs of the servers; one of them is asked."),
     KIND_REFRESH(struct marathon_config, "30s"),
     BIND_SECRET(struct marathon_config, auth_token, "auth_token", "Token of DC/OS."),
-    BIND_STR(struct marathon_config, auth_token_file, "auth_token_file", "File of the token; read for each request."),
+    BIND_STR(struct marathon_config, auth_token_file, "auth_token_file",
+             "File of the token; read for each request."),
     KIND_HTTP(struct marathon_config),
 };
 
@@ -25,17 +27,23 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (c->servers.n == 0)
         return err_set(err, ERR_INVALID, "marathon_sd: must contain at least one Marathon server");
     if (c->auth_token.n && c->auth_token_file.n)
-        return err_set(err, ERR_INVALID, "marathon_sd: at most one of auth_token & auth_token_file must be configured");
+        return err_set(
+            err, ERR_INVALID,
+            "marathon_sd: at most one of auth_token & auth_token_file must be configured");
     if (c->auth_token.n || c->auth_token_file.n) {
         if (http->basic_auth)
             return err_set(err, ERR_INVALID,
-                           "marathon_sd: at most one of basic_auth, auth_token & auth_token_file must be configured");
+                           "marathon_sd: at most one of basic_auth, auth_token & auth_token_file "
+                           "must be configured");
         if (http->bearer_token.n || http->bearer_token_file.n)
-            return err_set(err, ERR_INVALID, "marathon_sd: at most one of bearer_token, bearer_token_file, auth_token & "
-                                             "auth_token_file must be configured");
+            return err_set(
+                err, ERR_INVALID,
+                "marathon_sd: at most one of bearer_token, bearer_token_file, auth_token & "
+                "auth_token_file must be configured");
         if (http->authorization)
             return err_set(err, ERR_INVALID,
-                           "marathon_sd: at most one of auth_token, auth_token_file & authorization must be configured");
+                           "marathon_sd: at most one of auth_token, auth_token_file & "
+                           "authorization must be configured");
     }
     return kind_check_http(b, config, err);
 }
@@ -55,7 +63,8 @@ struct ports { /* of an application, with what its definition says of each */
 
 static bool in_container_net(const json_t *app)
 {
-    return str_eq(js_str(json_array_get(json_object_get(app, "networks"), 0), "mode"), STR("container"));
+    return str_eq(js_str(json_array_get(json_object_get(app, "networks"), 0), "mode"),
+                  STR("container"));
 }
 
 /* Where an application's ports stand has changed with Marathon's versions. A port that is 0 is known to the tasks only. */
@@ -71,7 +80,9 @@ static struct ports ports_of(struct arena *a, const json_t *app)
     int64_t *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = mapped || js_bool(app, "requirePorts") ? js_i64(json_array_get(all, i), member) : 0;
-    return (struct ports){ v, all, n, mapped ? "__meta_marathon_port_mapping_label_" : "__meta_marathon_port_definition_label_" };
+    return (struct ports){ v, all, n,
+                           mapped ? "__meta_marathon_port_mapping_label_"
+                                  : "__meta_marathon_port_definition_label_" };
 }
 
 /* Without definitions the ports of the first task that has some count for all. */
@@ -92,12 +103,18 @@ static void put_task(struct group_draft *g, const json_t *app, const json_t *tas
         take_ports_of_task(g->arena, p, own);
     for (size_t i = 0; i < p->n; i++) {
         struct label_draft *t = group_draft_target(g);
-        int64_t port = p->v[i] || json_array_size(own) != p->n ? p->v[i] : json_integer_value(json_array_get(own, i));
-        label_put_address(t, in_container_net(app) && address ? js_str(address, "ipAddress") : js_str(task, "host"), port);
+        int64_t port = p->v[i] || json_array_size(own) != p->n
+                           ? p->v[i]
+                           : json_integer_value(json_array_get(own, i));
+        label_put_address(t,
+                          in_container_net(app) && address ? js_str(address, "ipAddress")
+                                                           : js_str(task, "host"),
+                          port);
         label_put(t, "__meta_marathon_task", js_str(task, "id"));
         label_put_i64(t, "__meta_marathon_port_index", (int64_t)i);
         if (p->definitions)
-            label_put_object(t, p->prefix, json_object_get(json_array_get(p->definitions, i), "labels"));
+            label_put_object(t, p->prefix,
+                             json_object_get(json_array_get(p->definitions, i), "labels"));
     }
 }
 
@@ -122,7 +139,8 @@ static bool authorize(struct refresh *r, struct ask *a, struct err *err)
     struct str token = c->auth_token;
     if (c->auth_token_file.n) {
         if (!world_read(r->m->world, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token, err))
-            return err_wrap(err, "unable to read auth token file %.*s", STR_ARG(c->auth_token_file));
+            return err_wrap(err, "unable to read auth token file %.*s",
+                            STR_ARG(c->auth_token_file));
         token = str_trim(token);
     }
     if (token.n)

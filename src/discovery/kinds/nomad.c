@@ -9,14 +9,18 @@ struct nomad_config {
 };
 
 static const struct bind fields[] = {
-    BIND_BOOL(struct nomad_config, allow_stale, "allow_stale", "Any server may answer, not only the leader.",
-              .fallback = "true", .always = true),
+    BIND_BOOL(struct nomad_config, allow_stale, "allow_stale",
+              "Any server may answer, not only the leader.", .fallback = "true", .always = true),
     KIND_HTTP(struct nomad_config),
-    BIND_STR(struct nomad_config, namespace, "namespace", "Namespace.", .fallback = "default", .always = true),
+    BIND_STR(struct nomad_config, namespace, "namespace", "Namespace.", .fallback = "default",
+             .always = true),
     KIND_REFRESH(struct nomad_config, "1m", .always = true),
-    BIND_STR(struct nomad_config, region, "region", "Region.", .fallback = "global", .always = true),
-    BIND_STR(struct nomad_config, server, "server", "URL of a server.", .fallback = "http://localhost:4646", .always = true),
-    BIND_STR(struct nomad_config, tag_separator, "tag_separator", "Between the tags in __meta_nomad_tags.", .fallback = ","),
+    BIND_STR(struct nomad_config, region, "region", "Region.", .fallback = "global",
+             .always = true),
+    BIND_STR(struct nomad_config, server, "server", "URL of a server.",
+             .fallback = "http://localhost:4646", .always = true),
+    BIND_STR(struct nomad_config, tag_separator, "tag_separator",
+             "Between the tags in __meta_nomad_tags.", .fallback = ","),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -31,7 +35,8 @@ static void ask(struct refresh *r, const char *path, struct str service)
 {
     const struct nomad_config *c = r->config;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s%s%s?namespace=", STR_ARG(url_without_slash(c->server)), path, refresh_segment(r, service));
+    buf_printf(&url, "%.*s%s%s?namespace=", STR_ARG(url_without_slash(c->server)), path,
+               refresh_segment(r, service));
     http_query_escape(&url, c->namespace);
     http_form_add(&url, "region", c->region);
     buf_c(&url, c->allow_stale ? "&stale=" : "");
@@ -55,15 +60,16 @@ static bool ask_services(struct refresh *r, const json_t *namespaces)
 static void put_instance(struct refresh *r, struct label_draft *t, const json_t *instance)
 {
     static const struct label_path paths[] = {
-        { "__meta_nomad_address", "Address" },      { "__meta_nomad_dc", "Datacenter" },
-        { "__meta_nomad_node_id", "NodeID" },       { "__meta_nomad_namespace", "Namespace" },
+        { "__meta_nomad_address", "Address" },         { "__meta_nomad_dc", "Datacenter" },
+        { "__meta_nomad_node_id", "NodeID" },          { "__meta_nomad_namespace", "Namespace" },
         { "__meta_nomad_service_address", "Address" }, { "__meta_nomad_service_id", "ID" },
-        { "__meta_nomad_service", "ServiceName" },    { "__meta_nomad_service_port", "Port" },
+        { "__meta_nomad_service", "ServiceName" },     { "__meta_nomad_service_port", "Port" },
     };
     const struct nomad_config *c = r->config;
     label_put_address(t, js_str(instance, "Address"), js_i64(instance, "Port"));
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
-    label_put(t, "__meta_nomad_tags", js_tags(r->arena, json_object_get(instance, "Tags"), c->tag_separator));
+    label_put(t, "__meta_nomad_tags",
+              js_tags(r->arena, json_object_get(instance, "Tags"), c->tag_separator));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)

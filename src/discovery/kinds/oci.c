@@ -8,20 +8,24 @@
 
 struct oci_config {
     struct kind_config common;
-    struct str auth, tenancy, user, fingerprint, key_file, key_passphrase, key_passphrase_file, region;
+    struct str auth, tenancy, user, fingerprint, key_file, key_passphrase, key_passphrase_file,
+        region;
     struct str_list compartments;
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct oci_config, auth, "auth", "api_key or instance_principal.", .fallback = "api_key"),
+    BIND_STR(struct oci_config, auth, "auth", "api_key or instance_principal.",
+             .fallback = "api_key"),
     BIND_STR(struct oci_config, tenancy, "tenancy", "OCID of the tenancy."),
     BIND_STR(struct oci_config, user, "user", "OCID of the user."),
     BIND_STR(struct oci_config, fingerprint, "fingerprint", "Fingerprint of the key."),
     BIND_STR(struct oci_config, key_file, "key_file", "File of the private key (PEM)."),
     BIND_SECRET(struct oci_config, key_passphrase, "key_passphrase", "Pass phrase of the key."),
-    BIND_STR(struct oci_config, key_passphrase_file, "key_passphrase_file", "File of the pass phrase."),
+    BIND_STR(struct oci_config, key_passphrase_file, "key_passphrase_file",
+             "File of the pass phrase."),
     BIND_STR(struct oci_config, region, "region", "Region.", .always = true),
-    BIND_STRS(struct oci_config, compartments, "compartments", "OCIDs of compartments; the tenancy's root if empty."),
+    BIND_STRS(struct oci_config, compartments, "compartments",
+              "OCIDs of compartments; the tenancy's root if empty."),
     KIND_HTTP(struct oci_config),
     KIND_PORT(struct oci_config, "80"),
     KIND_REFRESH(struct oci_config, "1m", .always = true),
@@ -34,20 +38,25 @@ static bool require(struct str value, const char *name, struct err *err)
 
 static bool check_auth(const struct oci_config *c, struct err *err)
 {
-    bool any = c->tenancy.n || c->user.n || c->fingerprint.n || c->key_file.n || c->key_passphrase.n || c->key_passphrase_file.n;
+    bool any = c->tenancy.n || c->user.n || c->fingerprint.n || c->key_file.n ||
+               c->key_passphrase.n || c->key_passphrase_file.n;
     if (str_eq(c->auth, STR("instance_principal")))
         return !any || err_set(err, ERR_INVALID,
-                               "oci_sd: instance_principal auth must not have tenancy, user, fingerprint, key_file, "
+                               "oci_sd: instance_principal auth must not have tenancy, user, "
+                               "fingerprint, key_file, "
                                "key_passphrase, or key_passphrase_file set");
     if (!str_eq(c->auth, STR("api_key")))
-        return err_set(err, ERR_INVALID,
-                       "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
-                       bind_quote(c->auth).text);
+        return err_set(
+            err, ERR_INVALID,
+            "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
+            bind_quote(c->auth).text);
     if (!require(c->tenancy, "tenancy", err) || !require(c->user, "user", err) ||
         !require(c->fingerprint, "fingerprint", err) || !require(c->key_file, "key_file", err))
         return false;
     return !c->key_passphrase.n || !c->key_passphrase_file.n ||
-           err_set(err, ERR_INVALID, "oci_sd: at most one of key_passphrase and key_passphrase_file must be configured");
+           err_set(
+               err, ERR_INVALID,
+               "oci_sd: at most one of key_passphrase and key_passphrase_file must be configured");
 }
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -96,12 +105,15 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
         return false;
     buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
     http_url_escaped_path(&text, &url);
-    buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query), STR_ARG(url.host));
+    buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query),
+               STR_ARG(url.host));
     if (!rsa_sign(key, RSA_SHA256, arena_str_take(r->arena, &text), &signature, err))
         return false;
     struct buf value = { 0 };
-    buf_printf(&value, "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\",",
-               STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint));
+    buf_printf(
+        &value,
+        "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\",",
+        STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint));
     buf_c(&value, "algorithm=\"rsa-sha256\",signature=\"");
     base64_encode(arena_str_take(r->arena, &signature), BASE64_STD, &value);
     buf_byte(&value, '"');
@@ -124,10 +136,11 @@ static const struct list_form attachment_pages = { .header = "opc-next-page", .a
 static void plan_compartments(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    struct str url = arena_printf(r->arena,
-                                  "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
-                                  "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
-                                  STR_ARG(c->region), STR_ARG(c->tenancy));
+    struct str url = arena_printf(
+        r->arena,
+        "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
+        "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
+        STR_ARG(c->region), STR_ARG(c->tenancy));
     if (c->compartments.n == 0)
         lists_add(r, (struct list_query){ .url = url, .form = &pages });
 }
@@ -136,9 +149,9 @@ static void add_contents(struct refresh *r, struct str compartment)
 {
     const struct oci_config *c = r->config;
     for (size_t i = 0; i < 2; i++) {
-        struct str url =
-            arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
-                         STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
+        struct str url = arena_printf(
+            r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
+            STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
         lists_add(r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
     }
 }
@@ -167,8 +180,9 @@ static void plan_interfaces(struct refresh *r)
         json_t *a = json_array_get(all, i);
         if (!str_eq(js_str(a, "lifecycleState"), STR("ATTACHED")))
             continue;
-        struct str url = arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
-                                      STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
+        struct str url =
+            arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
+                         STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
         json_array_append(l->attachments, a);
         lists_add(r, (struct list_query){ url, &pages, .may_be_missing = true });
     }
@@ -198,9 +212,10 @@ static void put_tags(struct refresh *r, struct label_draft *t, const json_t *ins
     const char *space, *key;
     json_t *tags, *value;
     label_put_object(t, META "tag_", json_object_get(instance, "freeformTags"));
-    json_object_foreach(json_object_get(instance, "definedTags"), space, tags)
-        json_object_foreach(tags, key, value)
-            label_put_key(t, META "defined_tag_", arena_printf(r->arena, "%s_%s", space, key), js_scalar(r->arena, value));
+    json_object_foreach (json_object_get(instance, "definedTags"), space, tags)
+        json_object_foreach (tags, key, value)
+            label_put_key(t, META "defined_tag_", arena_printf(r->arena, "%s_%s", space, key),
+                          js_scalar(r->arena, value));
 }
 
 static void put_instance(struct refresh *r, const json_t *instance, const json_t *interface)
@@ -217,7 +232,10 @@ static void put_instance(struct refresh *r, const json_t *instance, const json_t
         { META "image_id", "imageId" },
     };
     static const struct label_path of_interface[] = {
-        { META "vnic_id", "id" }, { META "private_ip", "privateIp" }, { META "public_ip", "publicIp" }, { META "hostname_label", "hostnameLabel" },
+        { META "vnic_id", "id" },
+        { META "private_ip", "privateIp" },
+        { META "public_ip", "publicIp" },
+        { META "hostname_label", "hostnameLabel" },
     };
     const struct oci_config *c = r->config;
     struct str v6, all = v6_addresses(r->arena, json_object_get(interface, "ipv6Addresses"), &v6);

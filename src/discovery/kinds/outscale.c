@@ -8,11 +8,14 @@ struct outscale_config {
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct outscale_config, endpoint, "endpoint", "URL of the API; the region's if empty."),
-    BIND_STR(struct outscale_config, region, "region", "Region.", .fallback = "eu-west-2", .always = true),
+    BIND_STR(struct outscale_config, endpoint, "endpoint",
+             "URL of the API; the region's if empty."),
+    BIND_STR(struct outscale_config, region, "region", "Region.", .fallback = "eu-west-2",
+             .always = true),
     BIND_STR(struct outscale_config, access_key, "access_key", "Access key.", .always = true),
     BIND_SECRET(struct outscale_config, secret_key, "secret_key", "Secret key.", .always = true),
-    BIND_STR(struct outscale_config, secret_key_file, "secret_key_file", "File of the secret key.", .always = true),
+    BIND_STR(struct outscale_config, secret_key_file, "secret_key_file", "File of the secret key.",
+             .always = true),
     KIND_REFRESH(struct outscale_config, "1m"),
     KIND_PORT(struct outscale_config, "80"),
     KIND_HTTP(struct outscale_config),
@@ -28,9 +31,11 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (c->secret_key.n == 0 && c->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
     if (c->secret_key.n && c->secret_key_file.n)
-        return err_set(err, ERR_INVALID, "at most one of secret_key & secret_key_file must be configured");
+        return err_set(err, ERR_INVALID,
+                       "at most one of secret_key & secret_key_file must be configured");
     if (c->endpoint.n == 0)
-        c->endpoint = arena_printf(b->arena, "https://api.%.*s.outscale.com/api/v1", STR_ARG(c->region));
+        c->endpoint =
+            arena_printf(b->arena, "https://api.%.*s.outscale.com/api/v1", STR_ARG(c->region));
     return kind_check_http(b, config, err);
 }
 
@@ -47,16 +52,20 @@ static void resolve(void *config, struct str folder, struct arena *a)
 static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct outscale_config *c = r->config;
-    struct sigv4_credentials credentials = { .access_key = c->access_key, .secret_key = c->secret_key };
+    struct sigv4_credentials credentials = { .access_key = c->access_key,
+                                             .secret_key = c->secret_key };
     struct aws_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
     if (c->secret_key_file.n) {
-        if (!world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &credentials.secret_key, err))
-            return err_wrap(err, "unable to read outscale secret key file %.*s", STR_ARG(c->secret_key_file));
+        if (!world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX,
+                        &credentials.secret_key, err))
+            return err_wrap(err, "unable to read outscale secret key file %.*s",
+                            STR_ARG(c->secret_key_file));
         credentials.secret_key = str_trim(credentials.secret_key);
     }
     if (next.n)
         request.body = arena_printf(r->arena, "{\"NextPageToken\":%s}", js_quote(r->arena, next));
-    request.headers[request.headers_count++] = (struct http_header){ STR("Content-Type"), STR("application/json") };
+    request.headers[request.headers_count++] =
+        (struct http_header){ STR("Content-Type"), STR("application/json") };
     request.http = &c->common.http;
     const struct aws_world world = { .arena = r->arena, .now = r->m->wall };
     if (!aws_sign(&world, &credentials, c->region, "oapi", &request, err))
@@ -68,8 +77,11 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
 static void put_machine(struct refresh *r, const json_t *vm)
 {
     static const struct label_path paths[] = {
-        { META "instance_id", "VmId" },      { META "state", "State" },        { META "subregion", "Placement.SubregionName" },
-        { META "private_ip", "PrivateIp" }, { META "public_ip", "PublicIp" },
+        { META "instance_id", "VmId" },
+        { META "state", "State" },
+        { META "subregion", "Placement.SubregionName" },
+        { META "private_ip", "PrivateIp" },
+        { META "public_ip", "PublicIp" },
     };
     const struct outscale_config *c = r->config;
     const json_t *tags = json_object_get(vm, "Tags");
@@ -81,7 +93,8 @@ static void put_machine(struct refresh *r, const json_t *vm)
     label_put(t, META "region", c->region);
     for (size_t i = 0; i < json_array_size(tags); i++)
         if (js_str(json_array_get(tags, i), "Key").n)
-            label_put_key(t, META "tag_", js_str(json_array_get(tags, i), "Key"), js_str(json_array_get(tags, i), "Value"));
+            label_put_key(t, META "tag_", js_str(json_array_get(tags, i), "Key"),
+                          js_str(json_array_get(tags, i), "Value"));
     label_put_address(t, inside.n ? inside : outside, c->common.port);
 }
 
@@ -89,7 +102,9 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     static const struct list_form form = { .items = "Vms", .next = "NextPageToken", .ask = ask };
     const struct outscale_config *c = r->config;
-    const struct list_query list = { .url = arena_printf(r->arena, "%.*s/ReadVms", STR_ARG(c->endpoint)), .form = &form };
+    const struct list_query list = {
+        .url = arena_printf(r->arena, "%.*s/ReadVms", STR_ARG(c->endpoint)), .form = &form
+    };
     r->targets.source = c->region;
     return lists_each(r, &list, 1, put_machine, err);
 }

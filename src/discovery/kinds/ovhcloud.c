@@ -11,13 +11,17 @@ struct ovhcloud_config {
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct ovhcloud_config, endpoint, "endpoint", "API: ovh-eu, ovh-ca, ovh-us, or a URL.", .fallback = "ovh-eu",
+    BIND_STR(struct ovhcloud_config, endpoint, "endpoint", "API: ovh-eu, ovh-ca, ovh-us, or a URL.",
+             .fallback = "ovh-eu", .always = true),
+    BIND_STR(struct ovhcloud_config, application_key, "application_key", "Application key.",
              .always = true),
-    BIND_STR(struct ovhcloud_config, application_key, "application_key", "Application key.", .always = true),
-    BIND_SECRET(struct ovhcloud_config, application_secret, "application_secret", "Application secret.", .always = true),
-    BIND_SECRET(struct ovhcloud_config, consumer_key, "consumer_key", "Consumer key.", .always = true),
+    BIND_SECRET(struct ovhcloud_config, application_secret, "application_secret",
+                "Application secret.", .always = true),
+    BIND_SECRET(struct ovhcloud_config, consumer_key, "consumer_key", "Consumer key.",
+                .always = true),
     KIND_REFRESH(struct ovhcloud_config, "1m", .always = true),
-    BIND_STR(struct ovhcloud_config, service, "service", "dedicated_server or vps.", .always = true),
+    BIND_STR(struct ovhcloud_config, service, "service", "dedicated_server or vps.",
+             .always = true),
 };
 
 static bool require(struct str value, const char *name, struct err *err)
@@ -29,8 +33,10 @@ static bool check(struct binding *b, void *config, struct err *err)
 {
     const struct ovhcloud_config *c = config;
     (void)b;
-    if (!require(c->endpoint, "endpoint", err) || !require(c->application_key, "application key", err) ||
-        !require(c->application_secret, "application secret", err) || !require(c->consumer_key, "consumer key", err))
+    if (!require(c->endpoint, "endpoint", err) ||
+        !require(c->application_key, "application key", err) ||
+        !require(c->application_secret, "application secret", err) ||
+        !require(c->consumer_key, "consumer key", err))
         return false;
     return str_eq(c->service, STR("dedicated_server")) || str_eq(c->service, STR("vps")) ||
            err_set(err, ERR_INVALID, "unknown service: %.*s", STR_ARG(c->service));
@@ -71,8 +77,9 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
     struct str time = arena_printf(r->arena, "%lld", (long long)(r->m->wall.s + l->ahead_s));
     (void)next;
     (void)err;
-    hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret), STR_ARG(c->consumer_key), STR_ARG(q->url),
-                           STR_ARG(time)), digest);
+    hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret),
+                           STR_ARG(c->consumer_key), STR_ARG(q->url), STR_ARG(time)),
+              digest);
     buf_c(&signature, "$1$");
     hex_encode(str_of((const char *)digest, sizeof digest), &signature);
     struct ask *a = refresh_get(r, q->url);
@@ -184,7 +191,8 @@ static void plan_servers(struct refresh *r)
         buf_printf(&url, "%.*s/", STR_ARG(servers_url(r)));
         http_query_escape(&url, js_text(json_array_get(lists_items(r, 0), i / 2)));
         buf_c(&url, i % 2 ? "/ips" : "");
-        lists_add(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form, .may_be_missing = true });
+        lists_add(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form,
+                                          .may_be_missing = true });
     }
 }
 

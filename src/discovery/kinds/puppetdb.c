@@ -12,7 +12,8 @@ static const struct bind fields[] = {
     KIND_HTTP(struct puppetdb_config),
     KIND_REFRESH(struct puppetdb_config, "1m"),
     BIND_STR(struct puppetdb_config, url, "url", "URL of PuppetDB.", .always = true),
-    BIND_STR(struct puppetdb_config, query, "query", "Query in PQL, for resources.", .always = true),
+    BIND_STR(struct puppetdb_config, query, "query", "Query in PQL, for resources.",
+             .always = true),
     BIND_BOOL(struct puppetdb_config, include_parameters, "include_parameters",
               "Parameters of the resources as labels; they may hold secrets.", .always = true),
     KIND_PORT(struct puppetdb_config, "80"),
@@ -40,34 +41,40 @@ static struct str list_text(struct arena *a, const json_t *list)
 }
 
 /* Parameters of the resource; those of objects by the way to them. */
-static void put_parameters(struct label_draft *t, struct str prefix, const json_t *parameters, unsigned depth)
+static void put_parameters(struct label_draft *t, struct str prefix, const json_t *parameters,
+                           unsigned depth)
 {
     struct arena *a = t->group->arena;
     const char *key;
     size_t key_bytes;
     json_t *value;
-    json_object_keylen_foreach((json_t *)(uintptr_t)parameters, key, key_bytes, value) {
+    json_object_keylen_foreach ((json_t *)(uintptr_t)parameters, key, key_bytes, value) {
         struct str name = arena_printf(a, "%.*s%.*s", STR_ARG(prefix), (int)key_bytes, key);
         if (json_is_object(value) && depth < PARAMETERS_DEPTH_MAX)
             put_parameters(t, arena_printf(a, "%.*s_", STR_ARG(name)), value, depth + 1);
         else
-            label_put_key(t, "__meta_puppetdb_parameter_", name, json_is_array(value) ? list_text(a, value) : js_any(a, value));
+            label_put_key(t, "__meta_puppetdb_parameter_", name,
+                          json_is_array(value) ? list_text(a, value) : js_any(a, value));
     }
 }
 
 static void put_resource(struct refresh *r, struct label_draft *t, const json_t *resource)
 {
     static const struct label_path paths[] = {
-        { "__meta_puppetdb_certname", "certname" }, { "__meta_puppetdb_resource", "resource" },
-        { "__meta_puppetdb_type", "type" },         { "__meta_puppetdb_title", "title" },
-        { "__meta_puppetdb_file", "file" },         { "__meta_puppetdb_environment", "environment" },
+        { "__meta_puppetdb_certname", "certname" },
+        { "__meta_puppetdb_resource", "resource" },
+        { "__meta_puppetdb_type", "type" },
+        { "__meta_puppetdb_title", "title" },
+        { "__meta_puppetdb_file", "file" },
+        { "__meta_puppetdb_environment", "environment" },
     };
     const struct puppetdb_config *c = r->config;
     label_put_address(t, js_str(resource, "certname"), c->common.port);
     label_put(t, "__meta_puppetdb_query", c->query);
     label_put_paths(t, paths, ARRAY_LEN(paths), resource);
     label_put_bool(t, "__meta_puppetdb_exported", js_bool(resource, "exported"));
-    label_put(t, "__meta_puppetdb_tags", js_tags(r->arena, json_object_get(resource, "tags"), STR(",")));
+    label_put(t, "__meta_puppetdb_tags",
+              js_tags(r->arena, json_object_get(resource, "tags"), STR(",")));
     if (c->include_parameters)
         put_parameters(t, STR_EMPTY, json_object_get(resource, "parameters"), 0);
 }
@@ -78,7 +85,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     if (r->round == 0) {
         struct ask *a = refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
         ask_header(a, "Accept", STR("application/json"));
-        ask_post(a, "application/json", arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
+        ask_post(a, "application/json",
+                 arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
         return REFRESH_ASK;
     }
     const json_t *resources = refresh_array(r, 0, err);

@@ -5,7 +5,8 @@
 
 struct scaleway_config {
     struct kind_config common;
-    struct str project_id, api_url, zone, access_key, secret_key, secret_key_file, name_filter, role;
+    struct str project_id, api_url, zone, access_key, secret_key, secret_key_file, name_filter,
+        role;
     struct str_list tags_filter;
 };
 
@@ -23,17 +24,20 @@ static const struct bind_scalar role_scalar = {
 
 static const struct bind fields[] = {
     BIND_STR(struct scaleway_config, project_id, "project_id", "Project.", .always = true),
-    BIND_STR(struct scaleway_config, api_url, "api_url", "URL of the API.", .fallback = "https://api.scaleway.com"),
+    BIND_STR(struct scaleway_config, api_url, "api_url", "URL of the API.",
+             .fallback = "https://api.scaleway.com"),
     BIND_STR(struct scaleway_config, zone, "zone", "Zone.", .fallback = "fr-par-1", .always = true),
     BIND_STR(struct scaleway_config, access_key, "access_key", "Access key.", .always = true),
     BIND_SECRET(struct scaleway_config, secret_key, "secret_key", "Secret key.", .always = true),
-    BIND_STR(struct scaleway_config, secret_key_file, "secret_key_file", "File of the secret key.", .always = true),
+    BIND_STR(struct scaleway_config, secret_key_file, "secret_key_file", "File of the secret key.",
+             .always = true),
     BIND_STR(struct scaleway_config, name_filter, "name_filter", "Only servers with this name."),
     BIND_STRS(struct scaleway_config, tags_filter, "tags_filter", "Only servers with these tags."),
     KIND_HTTP(struct scaleway_config),
     KIND_REFRESH(struct scaleway_config, "1m", .always = true),
     KIND_PORT(struct scaleway_config, "80"),
-    BIND_SCALAR(struct scaleway_config, role, "role", "instance or baremetal.", &role_scalar, .always = true),
+    BIND_SCALAR(struct scaleway_config, role, "role", "instance or baremetal.", &role_scalar,
+                .always = true),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -46,7 +50,8 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (c->secret_key.n == 0 && c->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
     if (c->secret_key.n && c->secret_key_file.n)
-        return err_set(err, ERR_INVALID, "at most one of secret_key & secret_key_file must be configured");
+        return err_set(err, ERR_INVALID,
+                       "at most one of secret_key & secret_key_file must be configured");
     if (c->access_key.n == 0)
         return err_set(err, ERR_INVALID, "access_key is mandatory");
     return kind_check_http(b, config, err);
@@ -66,7 +71,8 @@ static bool sign_in(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
     struct str secret;
-    if (c->secret_key_file.n && !world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
+    if (c->secret_key_file.n &&
+        !world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
         return err_wrap(err, "unable to read secret key file %.*s", STR_ARG(c->secret_key_file));
     lists_header(r, "X-Auth-Token", c->secret_key_file.n ? str_trim(secret) : c->secret_key);
     return true;
@@ -90,7 +96,8 @@ static struct str servers_url(struct refresh *r, bool baremetal)
 {
     const struct scaleway_config *c = r->config;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(c->api_url), baremetal ? "baremetal" : "instance", STR_ARG(c->zone));
+    buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(c->api_url),
+               baremetal ? "baremetal" : "instance", STR_ARG(c->zone));
     if (c->name_filter.n)
         put_parameter(&url, "name", c->name_filter);
     for (size_t i = 0; baremetal && i < c->tags_filter.n; i++)
@@ -99,7 +106,9 @@ static struct str servers_url(struct refresh *r, bool baremetal)
     return baremetal ? text : refresh_url_with(r, text, "tags", refresh_commas(r, c->tags_filter));
 }
 
-static const struct list_form servers_form = { .items = "servers", .count = "total_count", .parameter = "page" };
+static const struct list_form servers_form = { .items = "servers",
+                                               .count = "total_count",
+                                               .parameter = "page" };
 
 /* ---- Instances ---- */
 
@@ -109,7 +118,9 @@ static bool has_own_address(const json_t *server)
            json_is_object(json_object_get(server, "ipv6"));
 }
 
-static const struct list_form addresses_form = { .items = "ips", .count = "total_count", .parameter = "page" };
+static const struct list_form addresses_form = { .items = "ips",
+                                                 .count = "total_count",
+                                                 .parameter = "page" };
 
 static void plan_servers(struct refresh *r)
 {
@@ -122,16 +133,19 @@ static void plan_addresses(struct refresh *r)
     const struct scaleway_config *c = r->config;
     const json_t *servers = r->memory = lists_all(r, &servers_form);
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url), STR_ARG(region_of(c->zone)));
+    buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url),
+               STR_ARG(region_of(c->zone)));
     size_t before = url.n;
     for (size_t i = 0; i < json_array_size(servers); i++) {
-        const json_t *s = json_array_get(servers, i), *interfaces = json_object_get(s, "private_nics");
+        const json_t *s = json_array_get(servers, i),
+                     *interfaces = json_object_get(s, "private_nics");
         for (size_t k = 0; !has_own_address(s) && k < json_array_size(interfaces); k++)
             put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
     }
     if (url.n > before) {
         put_parameter(&url, "resource_types", STR("instance_private_nic"));
-        lists_add(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)), .form = &addresses_form });
+        lists_add(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)),
+                                          .form = &addresses_form });
     }
     buf_deinit(&url);
 }
@@ -144,19 +158,23 @@ static struct str private_address(const json_t *server, const json_t *addresses)
         for (size_t k = 0; k < json_array_size(addresses); k++) {
             const json_t *a = json_array_get(addresses, k);
             struct str rest = js_str(a, "address"), ip = STR_EMPTY;
-            if (!js_bool(a, "is_ipv6") && str_eq(js_text(js_at(a, "resource.id")), js_str(json_array_get(interfaces, i), "id")) &&
+            if (!js_bool(a, "is_ipv6") &&
+                str_eq(js_text(js_at(a, "resource.id")),
+                       js_str(json_array_get(interfaces, i), "id")) &&
                 str_split(&rest, '/', &ip))
                 return ip;
         }
     return STR_EMPTY;
 }
 
-static void put_addresses(struct label_draft *t, const char *label, const json_t *all, struct str family)
+static void put_addresses(struct label_draft *t, const char *label, const json_t *all,
+                          struct str family)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < json_array_size(all); i++)
         if (str_eq(js_str(json_array_get(all, i), "family"), family))
-            buf_printf(&b, "%s%.*s,", b.n ? "" : ",", STR_ARG(js_str(json_array_get(all, i), "address")));
+            buf_printf(&b, "%s%.*s,", b.n ? "" : ",",
+                       STR_ARG(js_str(json_array_get(all, i), "address")));
     label_put(t, label, arena_str_take(t->group->arena, &b));
 }
 
@@ -182,8 +200,10 @@ static void put_instance(struct refresh *r, const json_t *s, const json_t *addre
         { INSTANCE "security_group_name", "security_group.name" },
         { INSTANCE "public_ipv6", "ipv6.address" },
     };
-    const json_t *of_public = json_object_get(s, "public_ip"), *all = json_object_get(s, "public_ips");
-    struct str inside = js_str(s, "private_ip"), outside = js_str(of_public, "address"), v6 = js_text(js_at(s, "ipv6.address"));
+    const json_t *of_public = json_object_get(s, "public_ip"),
+                 *all = json_object_get(s, "public_ips");
+    struct str inside = js_str(s, "private_ip"), outside = js_str(of_public, "address"),
+               v6 = js_text(js_at(s, "ipv6.address"));
     if (!has_own_address(s))
         inside = private_address(s, addresses);
     struct str address = inside.n ? inside : outside.n ? outside : v6;
@@ -210,13 +230,18 @@ static void put_instances(struct refresh *r)
 
 /* ---- Bare metal ---- */
 
-static void put_machine(struct refresh *r, const json_t *offers, const json_t *systems, const json_t *s)
+static void put_machine(struct refresh *r, const json_t *offers, const json_t *systems,
+                        const json_t *s)
 {
     static const struct label_path paths[] = {
-        { BAREMETAL "id", "id" },         { BAREMETAL "name", "name" },             { BAREMETAL "zone", "zone" },
-        { BAREMETAL "status", "status" }, { BAREMETAL "project_id", "project_id" },
+        { BAREMETAL "id", "id" },
+        { BAREMETAL "name", "name" },
+        { BAREMETAL "zone", "zone" },
+        { BAREMETAL "status", "status" },
+        { BAREMETAL "project_id", "project_id" },
     };
-    const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))), *ips = json_object_get(s, "ips");
+    const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))),
+                 *ips = json_object_get(s, "ips");
     struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
     for (size_t i = json_array_size(ips); i-- > 0;) {
         const json_t *ip = json_array_get(ips, i);
@@ -236,10 +261,15 @@ static void put_machine(struct refresh *r, const json_t *offers, const json_t *s
 
 static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
 {
-    static const struct list_form offers = { .items = "offers", .count = "total_count", .parameter = "page" };
-    static const struct list_form systems = { .items = "os", .count = "total_count", .parameter = "page" };
+    static const struct list_form offers = { .items = "offers",
+                                             .count = "total_count",
+                                             .parameter = "page" };
+    static const struct list_form systems = { .items = "os",
+                                              .count = "total_count",
+                                              .parameter = "page" };
     const struct scaleway_config *c = r->config;
-    struct str base = arena_printf(r->arena, "%.*s/baremetal/v1/zones/%.*s", STR_ARG(c->api_url), STR_ARG(c->zone));
+    struct str base = arena_printf(r->arena, "%.*s/baremetal/v1/zones/%.*s", STR_ARG(c->api_url),
+                                   STR_ARG(c->zone));
     const struct list_query lists[] = {
         { .url = servers_url(r, true), .form = &servers_form },
         { .url = arena_printf(r->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
@@ -258,10 +288,12 @@ static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
-    static lists_step *const for_instances[] = { plan_servers, plan_addresses, put_instances, NULL };
+    static lists_step *const for_instances[] = { plan_servers, plan_addresses, put_instances,
+                                                 NULL };
     if (r->round == 0 && !sign_in(r, err))
         return REFRESH_FAILED;
-    return str_eq(c->role, STR("baremetal")) ? look_for_machines(r, err) : lists_walk(r, for_instances, err);
+    return str_eq(c->role, STR("baremetal")) ? look_for_machines(r, err)
+                                             : lists_walk(r, for_instances, err);
 }
 
 const struct discovery_kind scaleway_kind = {

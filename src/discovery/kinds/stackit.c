@@ -6,7 +6,8 @@
 struct stackit_config {
     struct kind_config common;
     struct str project, region, endpoint;
-    struct str service_account_key, private_key, service_account_key_path, private_key_path, credentials_file_path;
+    struct str service_account_key, private_key, service_account_key_path, private_key_path,
+        credentials_file_path;
 };
 
 static const struct bind fields[] = {
@@ -16,11 +17,16 @@ static const struct bind fields[] = {
     BIND_I64(struct stackit_config, common.port, "port", "Port of the targets.", .fallback = "80"),
     BIND_STR(struct stackit_config, region, "region", "Region.", .fallback = "eu01"),
     BIND_STR(struct stackit_config, endpoint, "endpoint", "URL of the API; the region's if empty."),
-    BIND_SECRET(struct stackit_config, service_account_key, "service_account_key", "Key of a service account (JSON)."),
-    BIND_SECRET(struct stackit_config, private_key, "private_key", "Private key of the service account (PEM)."),
-    BIND_STR(struct stackit_config, service_account_key_path, "service_account_key_path", "File of the service account's key."),
-    BIND_STR(struct stackit_config, private_key_path, "private_key_path", "File of the private key."),
-    BIND_STR(struct stackit_config, credentials_file_path, "credentials_file_path", "File that names the others.",
+    BIND_SECRET(struct stackit_config, service_account_key, "service_account_key",
+                "Key of a service account (JSON)."),
+    BIND_SECRET(struct stackit_config, private_key, "private_key",
+                "Private key of the service account (PEM)."),
+    BIND_STR(struct stackit_config, service_account_key_path, "service_account_key_path",
+             "File of the service account's key."),
+    BIND_STR(struct stackit_config, private_key_path, "private_key_path",
+             "File of the private key."),
+    BIND_STR(struct stackit_config, credentials_file_path, "credentials_file_path",
+             "File that names the others.",
              .inactive = "accepted, but the keys are read from the other fields only"),
 };
 
@@ -37,7 +43,8 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 /* ---- Signing in, with the key of a service account; without one the http block's own credentials count ---- */
 
-static bool text_or_file(struct refresh *r, struct str text, struct str path, struct str *out, struct err *err)
+static bool text_or_file(struct refresh *r, struct str text, struct str path, struct str *out,
+                         struct err *err)
 {
     *out = text;
     return text.n || path.n == 0 || bearer_file(r, path, out, err);
@@ -57,8 +64,11 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
     unsigned long long high = rng_u64(&r->m->rng), low = rng_u64(&r->m->rng);
     struct str id = arena_printf(r->arena, "%016llx%016llx", high, low);
     const struct http_oauth2_config jwt = {
-        .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .signature_algorithm = STR("RS512"), .iss = js_str(credentials, "iss"),
-        .client_id = js_str(credentials, "sub"), .audience = js_str(credentials, "aud"),
+        .grant_type = STR(HTTP_OAUTH2_GRANT_JWT),
+        .signature_algorithm = STR("RS512"),
+        .iss = js_str(credentials, "iss"),
+        .client_id = js_str(credentials, "sub"),
+        .audience = js_str(credentials, "aud"),
         .client_certificate_key_id = js_str(credentials, "kid"),
     };
     q->url = url.n ? url : STR("https://service-account.api.stackit.cloud/token");
@@ -98,9 +108,10 @@ static void put_server(struct refresh *r, const json_t *s)
     label_put(t, META "public_ipv4", outside);
     label_put_address(t, outside.n ? outside : inside, c->common.port);
     for (size_t i = 0; i < json_array_size(interfaces); i++)
-        label_put_key(t, META "private_ipv4_", js_str(json_array_get(interfaces, i), "networkName"), js_str(json_array_get(interfaces, i), "ipv4"));
+        label_put_key(t, META "private_ipv4_", js_str(json_array_get(interfaces, i), "networkName"),
+                      js_str(json_array_get(interfaces, i), "ipv4"));
     label_put_object(t, META "label_", json_object_get(s, "labels"));
-    json_object_foreach(json_object_get(s, "labels"), key, value)
+    json_object_foreach (json_object_get(s, "labels"), key, value)
         if (json_is_string(value))
             label_put_key(t, META "labelpresent_", str_c(key), STR("true"));
 }
@@ -109,10 +120,12 @@ static enum refresh_next look(struct refresh *r, struct err *err)
 {
     static const struct list_form servers = { .items = "items" };
     const struct stackit_config *c = r->config;
-    struct str base = c->endpoint.n ? c->endpoint : arena_printf(r->arena, "https://iaas.api.%.*s.stackit.cloud", STR_ARG(c->region));
+    struct str base = c->endpoint.n ? c->endpoint
+                                    : arena_printf(r->arena, "https://iaas.api.%.*s.stackit.cloud",
+                                                   STR_ARG(c->region));
     const struct list_query list = {
-        .url = arena_printf(r->arena, "%.*s%sv1/projects/%.*s/servers?details=true", STR_ARG(base), str_ends(base, STR("/")) ? "" : "/",
-                            STR_ARG(c->project)),
+        .url = arena_printf(r->arena, "%.*s%sv1/projects/%.*s/servers?details=true", STR_ARG(base),
+                            str_ends(base, STR("/")) ? "" : "/", STR_ARG(c->project)),
         .form = &servers,
     };
     return lists_each(r, &list, 1, put_server, err);

@@ -5,7 +5,8 @@
 
 static const struct bind static_fields[] = {
     BIND_STRS(struct static_config, targets, "targets", "Addresses, host:port.", .always = true),
-    BIND_STR_MAP(struct static_config, written_labels, "labels", "Labels of all of them.", .go_type = "model.LabelSet"),
+    BIND_STR_MAP(struct static_config, written_labels, "labels", "Labels of all of them.",
+                 .go_type = "model.LabelSet"),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -20,6 +21,8 @@ static bool check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type static_config_bind =
-    BIND_TYPE("struct { Targets []string \"yaml:\\\"targets\\\"\"; Labels model.LabelSet \"yaml:\\\"labels\\\"\" }",
+    BIND_TYPE("struct { Targets []string \"yaml:\\\"targets\\\"\"; Labels model.LabelSet "
+              "\"yaml:\\\"labels\\\"\" }",
               struct static_config, static_fields, .title = "static_configs", .check = check,
-              .line_offset = offsetof(struct static_config, line), .null_offset = offsetof(struct static_config, null));
+              .line_offset = offsetof(struct static_config, line),
+              .null_offset = offsetof(struct static_config, null));

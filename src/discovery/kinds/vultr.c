@@ -34,14 +34,20 @@ static void put_instance(struct refresh *r, const json_t *i)
     struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
     label_put_address(t, js_str(i, "main_ip"), r->m->config->port);
-    label_put(t, "__meta_vultr_instance_features", js_tags(r->arena, json_object_get(i, "features"), STR(",")));
-    label_put(t, "__meta_vultr_instance_tags", js_tags(r->arena, json_object_get(i, "tags"), STR(",")));
+    label_put(t, "__meta_vultr_instance_features",
+              js_tags(r->arena, json_object_get(i, "features"), STR(",")));
+    label_put(t, "__meta_vultr_instance_tags",
+              js_tags(r->arena, json_object_get(i, "tags"), STR(",")));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "instances", .next = "meta.links.next", .parameter = "cursor" };
-    static const struct list_query lists[] = { { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form } };
+    static const struct list_form form = { .items = "instances",
+                                           .next = "meta.links.next",
+                                           .parameter = "cursor" };
+    static const struct list_query lists[] = {
+        { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form }
+    };
     r->targets.source = STR("Vultr");
     return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
 }

@@ -17,31 +17,38 @@ static struct http_client_config *new_http(struct arena *a)
 static struct http_authorization *bearer(struct arena *a, struct str token, struct str file)
 {
     struct http_authorization *auth = ARENA_NEW(a, struct http_authorization);
-    *auth = (struct http_authorization){ .type = STR("Bearer"), .credentials = token, .credentials_file = file };
+    *auth = (struct http_authorization){ .type = STR("Bearer"),
+                                         .credentials = token,
+                                         .credentials_file = file };
     return auth;
 }
 
 /* ---- In the cluster ---- */
 
-static bool find_own(struct arena *a, const struct kubernetes_config *c, const struct mechanism_world *w, struct k8s_client *out,
-                     struct err *err)
+static bool find_own(struct arena *a, const struct kubernetes_config *c,
+                     const struct mechanism_world *w, struct k8s_client *out, struct err *err)
 {
-    struct str host = world_env(w, "KUBERNETES_SERVICE_HOST"), port = world_env(w, "KUBERNETES_SERVICE_PORT");
+    struct str host = world_env(w, "KUBERNETES_SERVICE_HOST"),
+               port = world_env(w, "KUBERNETES_SERVICE_PORT");
     if (!host.n || !port.n)
         return err_set(err, ERR_NOT_FOUND,
-                       "unable to load in-cluster configuration, KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be "
+                       "unable to load in-cluster configuration, KUBERNETES_SERVICE_HOST and "
+                       "KUBERNETES_SERVICE_PORT must be "
                        "defined");
     struct http_client_config *http = new_http(a);
-    http->authorization = bearer(a, STR_EMPTY, STR(ACCOUNT "token")); /* read for each request: it is renewed */
+    http->authorization =
+        bearer(a, STR_EMPTY, STR(ACCOUNT "token")); /* read for each request: it is renewed */
     http->tls_config.ca_file = STR(ACCOUNT "ca.crt");
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
-    out->server = arena_printf(a, v6 ? "https://[%.*s]:%.*s" : "https://%.*s:%.*s", STR_ARG(host), STR_ARG(port));
+    out->server = arena_printf(a, v6 ? "https://[%.*s]:%.*s" : "https://%.*s:%.*s", STR_ARG(host),
+                               STR_ARG(port));
     out->http = http;
     if (!c->namespaces.own_namespace)
         return true;
     if (!world_read(w, a, STR(ACCOUNT "namespace"), KUBECONFIG_BYTES_MAX, &out->own_namespace, err))
         return err_wrap(err, "could not determine the pod's namespace");
-    return out->own_namespace.n || err_set(err, ERR_INVALID, "could not read own namespace name (empty file)");
+    return out->own_namespace.n ||
+           err_set(err, ERR_INVALID, "could not read own namespace name (empty file)");
 }
 
 /* ---- A kubeconfig file ---- */
@@ -54,11 +61,14 @@ static const struct yaml_node *member(const struct yaml_node *map, const char *k
 static struct str text_of(struct arena *a, const struct yaml_node *map, const char *key)
 {
     const struct yaml_node *v = member(map, key);
-    return v && v->kind != YAML_NULL && v->kind != YAML_MAPPING && v->kind != YAML_SEQUENCE ? arena_str(a, v->text) : STR_EMPTY;
+    return v && v->kind != YAML_NULL && v->kind != YAML_MAPPING && v->kind != YAML_SEQUENCE
+               ? arena_str(a, v->text)
+               : STR_EMPTY;
 }
 
 /* The `what` of the element of `list` that is called `name`. */
-static const struct yaml_node *named(const struct yaml_node *root, const char *list, struct str name, const char *what)
+static const struct yaml_node *named(const struct yaml_node *root, const char *list,
+                                     struct str name, const char *what)
 {
     const struct yaml_node *all = member(root, list);
     for (size_t i = 0; all && all->kind == YAML_SEQUENCE && i < all->n; i++) {
@@ -70,8 +80,8 @@ static const struct yaml_node *named(const struct yaml_node *root, const char *l
 }
 
 /* "x-data" in base64 if it is there, else the file "x". */
-static bool read_pem(struct arena *a, const struct yaml_node *map, const char *key, struct str folder, struct str *text,
-                     struct str *file, struct err *err)
+static bool read_pem(struct arena *a, const struct yaml_node *map, const char *key,
+                     struct str folder, struct str *text, struct str *file, struct err *err)
 {
     char data_key[64];
     struct buf decoded = { 0 };
@@ -85,13 +95,16 @@ static bool read_pem(struct arena *a, const struct yaml_node *map, const char *k
     return ok || err_set(err, ERR_INVALID, "%s: illegal base64 data", data_key);
 }
 
-static bool read_user(struct arena *a, const struct yaml_node *user, struct str folder, struct http_client_config *http,
-                      struct err *err)
+static bool read_user(struct arena *a, const struct yaml_node *user, struct str folder,
+                      struct http_client_config *http, struct err *err)
 {
     struct http_tls_config *tls = &http->tls_config;
-    struct str token = text_of(a, user, "token"), token_file = http_join_dir(a, folder, text_of(a, user, "tokenFile"));
+    struct str token = text_of(a, user, "token"),
+               token_file = http_join_dir(a, folder, text_of(a, user, "tokenFile"));
     if (member(user, "exec") || member(user, "auth-provider"))
-        return err_set(err, ERR_INVALID, "credential plugins (exec, auth-provider) are not run: use a token or a certificate");
+        return err_set(
+            err, ERR_INVALID,
+            "credential plugins (exec, auth-provider) are not run: use a token or a certificate");
     if (!read_pem(a, user, "client-certificate", folder, &tls->cert, &tls->cert_file, err) ||
         !read_pem(a, user, "client-key", folder, &tls->key, &tls->key_file, err))
         return false;
@@ -106,8 +119,8 @@ static bool read_user(struct arena *a, const struct yaml_node *user, struct str 
     return true;
 }
 
-static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struct str folder, struct k8s_client *out,
-                         struct http_client_config *http, struct err *err)
+static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struct str folder,
+                         struct k8s_client *out, struct http_client_config *http, struct err *err)
 {
     const struct yaml_node *skip = member(cluster, "insecure-skip-tls-verify");
     struct http_tls_config *tls = &http->tls_config;
@@ -116,11 +129,13 @@ static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struc
     tls->server_name = text_of(a, cluster, "tls-server-name");
     http->proxy.proxy_url = text_of(a, cluster, "proxy-url");
     return read_pem(a, cluster, "certificate-authority", folder, &tls->ca, &tls->ca_file, err) &&
-           (out->server.n || err_set(err, ERR_INVALID, "invalid configuration: no server found for cluster"));
+           (out->server.n ||
+            err_set(err, ERR_INVALID, "invalid configuration: no server found for cluster"));
 }
 
-static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c, const struct mechanism_world *w,
-                            struct k8s_client *out, struct err *err)
+static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
+                            const struct mechanism_world *w, struct k8s_client *out,
+                            struct err *err)
 {
     struct str text, path = c->kubeconfig_file;
     struct yaml_doc doc = { 0 };
@@ -130,13 +145,18 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c, 
         return false;
     bool ok = yaml_parse(&doc, text, err);
     if (ok) {
-        const struct yaml_node *context = named(doc.root, "contexts", text_of(a, doc.root, "current-context"), "context");
-        const struct yaml_node *cluster = named(doc.root, "clusters", text_of(a, context, "cluster"), "cluster");
-        const struct yaml_node *user = named(doc.root, "users", text_of(a, context, "user"), "user");
+        const struct yaml_node *context =
+            named(doc.root, "contexts", text_of(a, doc.root, "current-context"), "context");
+        const struct yaml_node *cluster =
+            named(doc.root, "clusters", text_of(a, context, "cluster"), "cluster");
+        const struct yaml_node *user =
+            named(doc.root, "users", text_of(a, context, "user"), "user");
         if (!cluster)
-            ok = err_set(err, ERR_INVALID, "invalid configuration: no configuration has been provided");
+            ok = err_set(err, ERR_INVALID,
+                         "invalid configuration: no configuration has been provided");
         else
-            ok = read_cluster(a, cluster, folder, out, http, err) && read_user(a, user, folder, http, err);
+            ok = read_cluster(a, cluster, folder, out, http, err) &&
+                 read_user(a, user, folder, http, err);
     }
     yaml_doc_deinit(&doc);
     out->http = http;
@@ -145,11 +165,12 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c, 
 
 /* ---- All ---- */
 
-bool k8s_client_find(struct arena *a, const struct kubernetes_config *c, const struct mechanism_world *w, struct k8s_client *out,
-                     struct err *err)
+bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
+                     const struct mechanism_world *w, struct k8s_client *out, struct err *err)
 {
     *out = (struct k8s_client){ .server = c->api_server, .http = &c->common.http };
-    if (c->kubeconfig_file.n ? !read_kubeconfig(a, c, w, out, err) : c->api_server.n == 0 && !find_own(a, c, w, out, err))
+    if (c->kubeconfig_file.n ? !read_kubeconfig(a, c, w, out, err)
+                             : c->api_server.n == 0 && !find_own(a, c, w, out, err))
         return false;
     out->server = url_without_slash(out->server);
     return true;

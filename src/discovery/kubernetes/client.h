@@ -13,7 +13,8 @@ struct k8s_client {
 };
 /* Texts live in the arena or the configuration. Errors as upstream's where they are known: "unable to load in-cluster
  * configuration, KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be defined". */
-MUST_CHECK bool k8s_client_find(struct arena *a, const struct kubernetes_config *c, const struct mechanism_world *w,
-                                struct k8s_client *out, struct err *err);
+MUST_CHECK bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
+                                const struct mechanism_world *w, struct k8s_client *out,
+                                struct err *err);
 
 #endif

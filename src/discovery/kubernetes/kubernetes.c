@@ -11,7 +11,8 @@
 #include "discovery/kubernetes/watch.h"
 #include "http/config_types.h"
 
-static const char *const roles[] = { "node", "pod", "service", "endpoints", "endpointslice", "ingress", NULL };
+static const char *const roles[] = { "node",          "pod",     "service", "endpoints",
+                                     "endpointslice", "ingress", NULL };
 
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
@@ -27,43 +28,55 @@ static const struct bind_scalar role_scalar = {
 /* ---- The table ---- */
 
 static const struct bind namespaces_fields[] = {
-    BIND_BOOL(struct kubernetes_namespaces, own_namespace, "own_namespace", "The namespace that this server runs in.",
-              .always = true),
-    BIND_STRS(struct kubernetes_namespaces, names, "names", "Namespaces to look into; all if empty.", .always = true),
+    BIND_BOOL(struct kubernetes_namespaces, own_namespace, "own_namespace",
+              "The namespace that this server runs in.", .always = true),
+    BIND_STRS(struct kubernetes_namespaces, names, "names",
+              "Namespaces to look into; all if empty.", .always = true),
 };
 static const struct bind_type namespaces_bind =
     BIND_TYPE("kubernetes.plain", struct kubernetes_namespaces, namespaces_fields);
 
 static const struct bind selector_fields[] = {
-    BIND_SCALAR(struct kubernetes_selector, role, "role", "Kind of object that it selects.", &role_scalar),
+    BIND_SCALAR(struct kubernetes_selector, role, "role", "Kind of object that it selects.",
+                &role_scalar),
     BIND_STR(struct kubernetes_selector, label, "label", "Label selector, \"app=x,canary!=yes\"."),
-    BIND_STR(struct kubernetes_selector, field, "field", "Field selector, \"status.phase=Running\"."),
+    BIND_STR(struct kubernetes_selector, field, "field",
+             "Field selector, \"status.phase=Running\"."),
 };
 static const struct bind_type selector_bind =
     BIND_TYPE("kubernetes.SelectorConfig", struct kubernetes_selector, selector_fields);
 
 static const struct bind attach_fields[] = {
-    BIND_BOOL(struct kubernetes_attach, node, "node", "Labels of the node to pods, endpoints, endpointslices.", .always = true),
-    BIND_BOOL(struct kubernetes_attach, namespace, "namespace", "Labels of the namespace to what is in it.", .always = true),
-    BIND_BOOL(struct kubernetes_attach, deployment, "deployment", "Name of the deployment to its pods.", .always = true),
+    BIND_BOOL(struct kubernetes_attach, node, "node",
+              "Labels of the node to pods, endpoints, endpointslices.", .always = true),
+    BIND_BOOL(struct kubernetes_attach, namespace, "namespace",
+              "Labels of the namespace to what is in it.", .always = true),
+    BIND_BOOL(struct kubernetes_attach, deployment, "deployment",
+              "Name of the deployment to its pods.", .always = true),
     BIND_BOOL(struct kubernetes_attach, job, "job", "Name of the job to its pods.", .always = true),
-    BIND_BOOL(struct kubernetes_attach, cronjob, "cronjob", "Name of the cron job to its pods.", .always = true),
+    BIND_BOOL(struct kubernetes_attach, cronjob, "cronjob", "Name of the cron job to its pods.",
+              .always = true),
 };
 static const struct bind_type attach_bind =
     BIND_TYPE("kubernetes.AttachMetadataConfig", struct kubernetes_attach, attach_fields);
 
 static const struct bind fields[] = {
     BIND_SCALAR(struct kubernetes_config, api_server, "api_server",
-                "URL of the API server; that of the cluster this server runs in if empty.", &http_any_url_scalar),
-    BIND_SCALAR(struct kubernetes_config, role, "role", "node, pod, service, endpoints, endpointslice or ingress.",
-                &role_scalar, .always = true),
-    BIND_STR(struct kubernetes_config, kubeconfig_file, "kubeconfig_file", "Where the API server is and who we are.",
-             .always = true),
+                "URL of the API server; that of the cluster this server runs in if empty.",
+                &http_any_url_scalar),
+    BIND_SCALAR(struct kubernetes_config, role, "role",
+                "node, pod, service, endpoints, endpointslice or ingress.", &role_scalar,
+                .always = true),
+    BIND_STR(struct kubernetes_config, kubeconfig_file, "kubeconfig_file",
+             "Where the API server is and who we are.", .always = true),
     KIND_HTTP(struct kubernetes_config),
-    BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to look into.", &namespaces_bind, .afresh = true),
-    BIND_LIST(struct kubernetes_config, selectors, "selectors", "Only objects that the API server selects by these.",
-              &selector_bind, .go_type = "[]kubernetes.SelectorConfig"),
-    BIND_OBJECT(struct kubernetes_config, attach, "attach_metadata", "Labels from related objects.", &attach_bind),
+    BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to look into.",
+                &namespaces_bind, .afresh = true),
+    BIND_LIST(struct kubernetes_config, selectors, "selectors",
+              "Only objects that the API server selects by these.", &selector_bind,
+              .go_type = "[]kubernetes.SelectorConfig"),
+    BIND_OBJECT(struct kubernetes_config, attach, "attach_metadata", "Labels from related objects.",
+                &attach_bind),
 };
 
 /* ---- Checks ---- */
@@ -96,7 +109,8 @@ static bool check_selector_role(const struct role *role, struct str selector, st
     while (str_split(&rest, ',', &one))
         if (str_eq(str_trim(one), selector))
             return true;
-    return err_set(err, ERR_INVALID, "%s role supports only %s selectors", role->name, role->selectors);
+    return err_set(err, ERR_INVALID, "%s role supports only %s selectors", role->name,
+                   role->selectors);
 }
 
 static bool check_selectors(const struct kubernetes_config *c, struct err *err)
@@ -105,9 +119,10 @@ static bool check_selectors(const struct kubernetes_config *c, struct err *err)
         const struct kubernetes_selector *s = &c->selectors[i];
         for (size_t k = 0; k < i; k++)
             if (str_eq(c->selectors[k].role, s->role))
-                return err_set(err, ERR_INVALID, "duplicated selector role: %.*s", STR_ARG(s->role));
-        if (!check_selector_role(role_of(c->role), s->role, err) || !k8s_field_selector_check(s->field, err) ||
-            !k8s_label_selector_check(s->label, err))
+                return err_set(err, ERR_INVALID, "duplicated selector role: %.*s",
+                               STR_ARG(s->role));
+        if (!check_selector_role(role_of(c->role), s->role, err) ||
+            !k8s_field_selector_check(s->field, err) || !k8s_label_selector_check(s->label, err))
             return false;
     }
     return true;
@@ -118,9 +133,11 @@ static bool http_is_default(const struct http_client_config *http)
 {
     struct http_client_config usual;
     http_client_config_init(&usual);
-    return !http->basic_auth && !http->authorization && !http->oauth2 && http->follow_redirects == usual.follow_redirects &&
-           http->enable_http2 == usual.enable_http2 && bind_is_zero(&http_tls_config_bind, &http->tls_config) &&
-           http->proxy.proxy_url.n == 0 && http->proxy.no_proxy.n == 0 && !http->proxy.proxy_from_environment &&
+    return !http->basic_auth && !http->authorization && !http->oauth2 &&
+           http->follow_redirects == usual.follow_redirects &&
+           http->enable_http2 == usual.enable_http2 &&
+           bind_is_zero(&http_tls_config_bind, &http->tls_config) && http->proxy.proxy_url.n == 0 &&
+           http->proxy.no_proxy.n == 0 && !http->proxy.proxy_from_environment &&
            http->proxy.proxy_connect_header.n == 0 && http->http_headers_count == 0;
 }
 
@@ -128,22 +145,30 @@ static bool check(struct binding *b, void *config, struct err *err)
 {
     const struct kubernetes_config *c = config;
     if (c->role.n == 0)
-        return err_set(err, ERR_INVALID, "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)");
+        return err_set(
+            err, ERR_INVALID,
+            "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)");
     if (!kind_check_http(b, config, err))
         return false;
     bool custom = !http_is_default(&c->common.http);
     if (c->api_server.n && c->kubeconfig_file.n)
-        return err_set(err, ERR_INVALID, "cannot use 'kubeconfig_file' and 'api_server' simultaneously");
-    if (c->kubeconfig_file.n && custom)
         return err_set(err, ERR_INVALID,
-                       "cannot use a custom HTTP client configuration together with 'kubeconfig_file'");
+                       "cannot use 'kubeconfig_file' and 'api_server' simultaneously");
+    if (c->kubeconfig_file.n && custom)
+        return err_set(
+            err, ERR_INVALID,
+            "cannot use a custom HTTP client configuration together with 'kubeconfig_file'");
     if (c->api_server.n == 0 && custom)
         return err_set(err, ERR_INVALID,
-                       "to use custom HTTP client configuration please provide the 'api_server' URL explicitly");
+                       "to use custom HTTP client configuration please provide the 'api_server' "
+                       "URL explicitly");
     if (c->api_server.n && c->namespaces.own_namespace)
-        return err_set(err, ERR_INVALID, "cannot use 'api_server' and 'namespaces.own_namespace' simultaneously");
+        return err_set(err, ERR_INVALID,
+                       "cannot use 'api_server' and 'namespaces.own_namespace' simultaneously");
     if (c->kubeconfig_file.n && c->namespaces.own_namespace)
-        return err_set(err, ERR_INVALID, "cannot use 'kubeconfig_file' and 'namespaces.own_namespace' simultaneously");
+        return err_set(
+            err, ERR_INVALID,
+            "cannot use 'kubeconfig_file' and 'namespaces.own_namespace' simultaneously");
     return check_selectors(c, err);
 }
 
@@ -156,7 +181,8 @@ static void resolve(void *config, struct str folder, struct arena *a)
 /* ---- Scopes ---- */
 
 struct scope {
-    struct k8s_watch *watches[K8S_RESOURCES]; /* NULL: not needed. Nodes and namespaces are shared by all scopes */
+    struct k8s_watch *watches
+        [K8S_RESOURCES]; /* NULL: not needed. Nodes and namespaces are shared by all scopes */
     bool published;
 };
 struct kubernetes {
@@ -176,7 +202,8 @@ static const struct kubernetes_config *config_of(const struct kubernetes *k)
     return (const void *)k->m.config;
 }
 
-static const struct kubernetes_selector *selector_of(const struct kubernetes_config *c, enum k8s_resource resource)
+static const struct kubernetes_selector *selector_of(const struct kubernetes_config *c,
+                                                     enum k8s_resource resource)
 {
     for (size_t i = 0; i < c->selectors_count; i++)
         if (role_of(c->selectors[i].role)->resource == resource)
@@ -185,9 +212,11 @@ static const struct kubernetes_selector *selector_of(const struct kubernetes_con
 }
 
 /* Is the resource watched for this role and what is attached? */
-static bool needs(const struct kubernetes_config *c, enum k8s_resource own, enum k8s_resource resource)
+static bool needs(const struct kubernetes_config *c, enum k8s_resource own,
+                  enum k8s_resource resource)
 {
-    bool endpoints = own == K8S_ENDPOINTS || own == K8S_ENDPOINTSLICES, pods = endpoints || own == K8S_PODS;
+    bool endpoints = own == K8S_ENDPOINTS || own == K8S_ENDPOINTSLICES,
+         pods = endpoints || own == K8S_PODS;
     switch (resource) {
     case K8S_PODS:
     case K8S_SERVICES:
@@ -229,18 +258,21 @@ static void publish(struct kubernetes *k, const struct scope *s, const struct k8
         if (made)
             mechanism_put_group(&k->m, made);
         else
-            log_error("Too many targets", LOG_ERR(&err), LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", k->m.consumer));
+            log_error("Too many targets", LOG_ERR(&err), LOG_CSTR("discovery", "kubernetes"),
+                      LOG_STR("config", k->m.consumer));
     }
     arena_reset(&k->scratch);
 }
 
 static bool refers_to(const struct k8s_object *o, const char *kind, const struct k8s_object *to)
 {
-    return str_eq(o->controller.kind, str_c(kind)) && str_eq(o->controller.name, to->name) && str_eq(o->namespace, to->namespace);
+    return str_eq(o->controller.kind, str_c(kind)) && str_eq(o->controller.name, to->name) &&
+           str_eq(o->namespace, to->namespace);
 }
 
 /* Of the addresses that upstream's indexes hold: of Endpoints only those that are ready. */
-static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resource resource, const struct k8s_object *target)
+static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resource resource,
+                         const struct k8s_object *target)
 {
     for (size_t i = 0; i < o->u.endpoints.subsets_count; i++)
         for (size_t k = 0; k < o->u.endpoints.subsets[i].endpoints_count; k++) {
@@ -251,39 +283,45 @@ static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resour
             if (resource == K8S_PODS && pod && str_eq(e->target.name, target->name) &&
                 str_eq(e->target.namespace, target->namespace))
                 return true;
-            if (resource == K8S_NODES && (pod ? str_eq(e->node, target->name)
-                                              : str_eq(e->target.kind, STR("Node")) && str_eq(e->target.name, target->name)))
+            if (resource == K8S_NODES &&
+                (pod ? str_eq(e->node, target->name)
+                     : str_eq(e->target.kind, STR("Node")) && str_eq(e->target.name, target->name)))
                 return true;
         }
     return false;
 }
 
 /* Is it an event that concerns any group? */
-static bool matters(enum k8s_resource own, enum k8s_resource resource, const struct k8s_object *before, const struct k8s_object *now)
+static bool matters(enum k8s_resource own, enum k8s_resource resource,
+                    const struct k8s_object *before, const struct k8s_object *now)
 {
     if (resource == K8S_NAMESPACES)
         return before && now;
     if (resource == K8S_PODS)
-        return own == K8S_ENDPOINTS && before && now && !str_eq(before->u.pod.phase, now->u.pod.phase);
+        return own == K8S_ENDPOINTS && before && now &&
+               !str_eq(before->u.pod.phase, now->u.pod.phase);
     return (resource != K8S_REPLICASETS && resource != K8S_JOBS) || own == K8S_PODS;
 }
 
 /* Does an event of `other` concern the group of `o`? */
-static bool concerned(enum k8s_resource own, const struct k8s_object *o, enum k8s_resource resource, const struct k8s_object *other)
+static bool concerned(enum k8s_resource own, const struct k8s_object *o, enum k8s_resource resource,
+                      const struct k8s_object *other)
 {
     bool slice = own == K8S_ENDPOINTSLICES;
     switch (resource) {
     case K8S_NAMESPACES:
         return str_eq(o->namespace, other->name);
     case K8S_NODES:
-        return own == K8S_PODS ? str_eq(o->u.pod.node, other->name) : has_endpoint(o, slice, K8S_NODES, other);
+        return own == K8S_PODS ? str_eq(o->u.pod.node, other->name)
+                               : has_endpoint(o, slice, K8S_NODES, other);
     case K8S_REPLICASETS:
         return refers_to(o, "ReplicaSet", other);
     case K8S_JOBS:
         return refers_to(o, "Job", other);
     case K8S_SERVICES:
         return str_eq(o->namespace, other->namespace) &&
-               str_eq(slice ? str_map_get(&o->labels, STR("kubernetes.io/service-name")) : o->name, other->name);
+               str_eq(slice ? str_map_get(&o->labels, STR("kubernetes.io/service-name")) : o->name,
+                      other->name);
     case K8S_PODS:
         return has_endpoint(o, slice, K8S_PODS, other);
     case K8S_ENDPOINTS:
@@ -295,8 +333,9 @@ static bool concerned(enum k8s_resource own, const struct k8s_object *o, enum k8
     return false;
 }
 
-static void publish_concerned(struct kubernetes *k, const struct scope *s, enum k8s_resource resource,
-                              const struct k8s_object *before, const struct k8s_object *now)
+static void publish_concerned(struct kubernetes *k, const struct scope *s,
+                              enum k8s_resource resource, const struct k8s_object *before,
+                              const struct k8s_object *now)
 {
     const struct map *own = &s->watches[k->own]->objects;
     const struct k8s_object *o;
@@ -307,8 +346,8 @@ static void publish_concerned(struct kubernetes *k, const struct scope *s, enum 
             publish(k, s, o);
 }
 
-static void count_event(struct kubernetes *k, enum k8s_resource resource, const struct k8s_object *before,
-                        const struct k8s_object *now)
+static void count_event(struct kubernetes *k, enum k8s_resource resource,
+                        const struct k8s_object *before, const struct k8s_object *now)
 {
     for (size_t i = 0; i < ARRAY_LEN(roles_of); i++)
         if (roles_of[i].resource == resource) {
@@ -320,7 +359,8 @@ static void count_event(struct kubernetes *k, enum k8s_resource resource, const 
         }
 }
 
-static void changed(struct k8s_watch *w, const struct k8s_object *before, const struct k8s_object *now)
+static void changed(struct k8s_watch *w, const struct k8s_object *before,
+                    const struct k8s_object *now)
 {
     struct kubernetes *k = w->owner;
     count_event(k, w->resource, before, now);
@@ -360,7 +400,8 @@ static void publish_synced(struct kubernetes *k)
 
 /* ---- Life ---- */
 
-static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resource, struct str namespace)
+static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resource,
+                                   struct str namespace)
 {
     struct k8s_watch *w = &k->watches[k->watches_count++];
     *w = (struct k8s_watch){
@@ -385,11 +426,14 @@ static void make_scopes(struct kubernetes *k)
     k->scopes = arena_alloc_array(&k->arena, k->scopes_count, sizeof *k->scopes);
     k->watches = arena_alloc_array(&k->arena, k->scopes_count * K8S_RESOURCES, sizeof *k->watches);
     for (size_t i = 0; i < k->scopes_count; i++) {
-        struct str namespace = all ? STR_EMPTY : i < named ? n->names.v[i] : k->client.own_namespace;
+        struct str namespace = all         ? STR_EMPTY
+                               : i < named ? n->names.v[i]
+                                           : k->client.own_namespace;
         for (enum k8s_resource r = 0; r < K8S_RESOURCES; r++) {
             bool shared = i > 0 && (r == K8S_NODES || r == K8S_NAMESPACES);
             if (needs(c, k->own, r))
-                k->scopes[i].watches[r] = shared ? k->scopes[0].watches[r] : add_watch(k, r, namespace);
+                k->scopes[i].watches[r] =
+                    shared ? k->scopes[0].watches[r] : add_watch(k, r, namespace);
         }
     }
 }
@@ -410,7 +454,8 @@ static void start(struct mechanism *m)
     arena_init(&k->scratch, ARENA_NO_LIMIT);
     k->own = role_of(config_of(k)->role)->resource;
     if (!k8s_client_find(&k->arena, config_of(k), m->world, &k->client, &err)) {
-        log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "kubernetes"), LOG_STR("config", m->consumer));
+        log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "kubernetes"),
+                  LOG_STR("config", m->consumer));
         return;
     }
     make_scopes(k);

@@ -29,13 +29,15 @@ static struct str_map pairs(struct arena *a, const json_t *object)
     if (!n)
         return (struct str_map){ 0 };
     struct str_pair *v = arena_alloc_array(a, n, sizeof *v);
-    json_object_keylen_foreach((json_t *)(uintptr_t)object, key, key_bytes, value)
-        v[i++] = (struct str_pair){ arena_str(a, str_of(key, key_bytes)), arena_str(a, js_text(value)) };
+    json_object_keylen_foreach ((json_t *)(uintptr_t)object, key, key_bytes, value)
+        v[i++] =
+            (struct str_pair){ arena_str(a, str_of(key, key_bytes)), arena_str(a, js_text(value)) };
     return (struct str_map){ v, n };
 }
 
 /* [{key: "x", value: "y"}, ...] in its order. */
-static struct str_map listed_pairs(struct arena *a, const json_t *array, const char *key, const char *value, bool in_lower)
+static struct str_map listed_pairs(struct arena *a, const json_t *array, const char *key,
+                                   const char *value, bool in_lower)
 {
     size_t n = json_array_size(array);
     if (!n)
@@ -44,7 +46,8 @@ static struct str_map listed_pairs(struct arena *a, const json_t *array, const c
     for (size_t i = 0; i < n; i++) {
         const json_t *element = json_array_get(array, i);
         struct str k = js_str(element, key), x = js_str(element, value);
-        v[i] = in_lower ? (struct str_pair){ arena_lower(a, k), arena_lower(a, x) } : (struct str_pair){ arena_str(a, k), arena_str(a, x) };
+        v[i] = in_lower ? (struct str_pair){ arena_lower(a, k), arena_lower(a, x) }
+                        : (struct str_pair){ arena_str(a, k), arena_str(a, x) };
     }
     return (struct str_map){ v, n };
 }
@@ -57,7 +60,8 @@ static struct k8s_ports ports(struct arena *a, const json_t *array, const char *
     struct k8s_port *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *p = json_array_get(array, i);
-        v[i] = (struct k8s_port){ text(a, p, "name"), text(a, p, "protocol"), text(a, p, "appProtocol"), js_i64(p, number),
+        v[i] = (struct k8s_port){ text(a, p, "name"), text(a, p, "protocol"),
+                                  text(a, p, "appProtocol"), js_i64(p, number),
                                   json_is_integer(json_object_get(p, number)) };
     }
     return (struct k8s_ports){ v, n };
@@ -65,15 +69,17 @@ static struct k8s_ports ports(struct arena *a, const json_t *array, const char *
 
 /* ---- Pods ---- */
 
-static size_t read_containers(struct arena *a, const json_t *array, const json_t *statuses, bool init, struct k8s_container *out)
+static size_t read_containers(struct arena *a, const json_t *array, const json_t *statuses,
+                              bool init, struct k8s_container *out)
 {
     size_t n = json_array_size(array);
     for (size_t i = 0; i < n; i++) {
         const json_t *c = json_array_get(array, i);
         struct str name = text(a, c, "name");
         out[i] =
-            (struct k8s_container){ name, text(a, c, "image"), text(a, js_find(statuses, "name", name), "containerID"),
-                                    init, ports(a, json_object_get(c, "ports"), "containerPort") };
+            (struct k8s_container){ name, text(a, c, "image"),
+                                    text(a, js_find(statuses, "name", name), "containerID"), init,
+                                    ports(a, json_object_get(c, "ports"), "containerPort") };
     }
     return n;
 }
@@ -87,14 +93,17 @@ static struct str ready_of(struct arena *a, const json_t *conditions)
 static void read_pod(struct arena *a, const json_t *json, struct k8s_pod *out)
 {
     const json_t *spec = json_object_get(json, "spec"), *status = json_object_get(json, "status");
-    const json_t *containers = json_object_get(spec, "containers"), *init = json_object_get(spec, "initContainers");
+    const json_t *containers = json_object_get(spec, "containers"),
+                 *init = json_object_get(spec, "initContainers");
     out->ip = text(a, status, "podIP");
     out->host_ip = text(a, status, "hostIP");
     out->phase = text(a, status, "phase");
     out->node = text(a, spec, "nodeName");
     out->ready = ready_of(a, json_object_get(status, "conditions"));
-    struct k8s_container *v = arena_alloc_array(a, json_array_size(containers) + json_array_size(init), sizeof *v);
-    size_t n = read_containers(a, containers, json_object_get(status, "containerStatuses"), false, v);
+    struct k8s_container *v =
+        arena_alloc_array(a, json_array_size(containers) + json_array_size(init), sizeof *v);
+    size_t n =
+        read_containers(a, containers, json_object_get(status, "containerStatuses"), false, v);
     n += read_containers(a, init, json_object_get(status, "initContainerStatuses"), true, v + n);
     out->containers = v;
     out->containers_count = n;
@@ -106,8 +115,10 @@ static void read_node(struct arena *a, const json_t *json, struct k8s_node *out)
 {
     const json_t *status = json_object_get(json, "status");
     out->provider_id = text(a, json_object_get(json, "spec"), "providerID");
-    out->conditions = listed_pairs(a, json_object_get(status, "conditions"), "type", "status", true);
-    out->addresses = listed_pairs(a, json_object_get(status, "addresses"), "type", "address", false);
+    out->conditions =
+        listed_pairs(a, json_object_get(status, "conditions"), "type", "status", true);
+    out->addresses =
+        listed_pairs(a, json_object_get(status, "addresses"), "type", "address", false);
     out->kubelet_port = js_i64(js_at(status, "daemonEndpoints.kubeletEndpoint"), "Port");
 }
 
@@ -121,7 +132,8 @@ static struct str load_balancer_ip(struct arena *a, const json_t *json)
         if (ip.n)
             buf_printf(&ips, "%s%.*s", ips.n ? "," : "", STR_ARG(ip));
     }
-    struct str all = ips.n ? arena_str(a, buf_view(&ips)) : text(a, json_object_get(json, "spec"), "loadBalancerIP");
+    struct str all = ips.n ? arena_str(a, buf_view(&ips))
+                           : text(a, json_object_get(json, "spec"), "loadBalancerIP");
     buf_deinit(&ips);
     return all;
 }
@@ -136,7 +148,8 @@ static void read_service(struct arena *a, const json_t *json, struct k8s_service
     out->load_balancer_ip = load_balancer_ip(a, json);
     out->ports = ports(a, json_object_get(spec, "ports"), "port");
     if (str_eq(policy, STR("PreferDualStack")) || str_eq(policy, STR("RequireDualStack")))
-        out->primary_family = arena_str(a, js_text(json_array_get(json_object_get(spec, "ipFamilies"), 0)));
+        out->primary_family =
+            arena_str(a, js_text(json_array_get(json_object_get(spec, "ipFamilies"), 0)));
 }
 
 /* ---- Endpoints ---- */
@@ -146,7 +159,8 @@ static struct k8s_ref ref(struct arena *a, const json_t *r)
     return (struct k8s_ref){ text(a, r, "kind"), text(a, r, "namespace"), text(a, r, "name") };
 }
 
-static size_t read_addresses(struct arena *a, const json_t *array, enum tristate ready, struct k8s_endpoint *out)
+static size_t read_addresses(struct arena *a, const json_t *array, enum tristate ready,
+                             struct k8s_endpoint *out)
 {
     size_t n = json_array_size(array);
     for (size_t i = 0; i < n; i++) {
@@ -171,12 +185,14 @@ static void read_endpoints(struct arena *a, const json_t *json, struct k8s_endpo
     struct k8s_subset *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *s = json_array_get(subsets, i);
-        const json_t *ready = json_object_get(s, "addresses"), *others = json_object_get(s, "notReadyAddresses");
-        struct k8s_endpoint *endpoints =
-            arena_alloc_array(a, json_array_size(ready) + json_array_size(others), sizeof *endpoints);
+        const json_t *ready = json_object_get(s, "addresses"),
+                     *others = json_object_get(s, "notReadyAddresses");
+        struct k8s_endpoint *endpoints = arena_alloc_array(
+            a, json_array_size(ready) + json_array_size(others), sizeof *endpoints);
         size_t count = read_addresses(a, ready, TRISTATE_TRUE, endpoints);
         count += read_addresses(a, others, TRISTATE_FALSE, endpoints + count);
-        v[i] = (struct k8s_subset){ ports(a, json_object_get(s, "ports"), "port"), endpoints, count };
+        v[i] =
+            (struct k8s_subset){ ports(a, json_object_get(s, "ports"), "port"), endpoints, count };
     }
     out->subsets = v;
     out->subsets_count = n;
@@ -194,7 +210,8 @@ static void read_slice(struct arena *a, const json_t *json, struct k8s_endpoints
     size_t n = json_array_size(endpoints);
     struct k8s_endpoint *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
-        const json_t *e = json_array_get(endpoints, i), *conditions = json_object_get(e, "conditions");
+        const json_t *e = json_array_get(endpoints, i),
+                     *conditions = json_object_get(e, "conditions");
         v[i] = (struct k8s_endpoint){
             .addresses = texts(a, json_object_get(e, "addresses")),
             .hostname = text(a, e, "hostname"),
@@ -231,7 +248,8 @@ static struct str_list rule_paths(struct arena *a, const json_t *http)
 
 static void read_ingress(struct arena *a, const json_t *json, struct k8s_ingress *out)
 {
-    const json_t *spec = json_object_get(json, "spec"), *tls = json_object_get(spec, "tls"), *rules = json_object_get(spec, "rules");
+    const json_t *spec = json_object_get(json, "spec"), *tls = json_object_get(spec, "tls"),
+                 *rules = json_object_get(spec, "rules");
     size_t hosts_count = 0, at = 0, n = json_array_size(rules);
     out->class_name = text(a, spec, "ingressClassName");
     for (size_t i = 0; i < json_array_size(tls); i++)
@@ -246,7 +264,8 @@ static void read_ingress(struct arena *a, const json_t *json, struct k8s_ingress
     struct k8s_rule *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *rule = json_array_get(rules, i);
-        v[i] = (struct k8s_rule){ text(a, rule, "host"), rule_paths(a, json_object_get(rule, "http")) };
+        v[i] = (struct k8s_rule){ text(a, rule, "host"),
+                                  rule_paths(a, json_object_get(rule, "http")) };
     }
     out->rules = v;
     out->rules_count = n;
@@ -256,7 +275,8 @@ static void read_ingress(struct arena *a, const json_t *json, struct k8s_ingress
 
 struct str k8s_key(struct arena *a, struct str namespace, struct str name)
 {
-    return namespace.n ? arena_printf(a, "%.*s/%.*s", STR_ARG(namespace), STR_ARG(name)) : arena_str(a, name);
+    return namespace.n ? arena_printf(a, "%.*s/%.*s", STR_ARG(namespace), STR_ARG(name))
+                       : arena_str(a, name);
 }
 
 static void read_controller(struct arena *a, const json_t *owners, struct k8s_object *o)
@@ -268,7 +288,8 @@ static void read_controller(struct arena *a, const json_t *owners, struct k8s_ob
         }
 }
 
-static struct k8s_object *read_object(struct arena *a, enum k8s_resource resource, const json_t *json)
+static struct k8s_object *read_object(struct arena *a, enum k8s_resource resource,
+                                      const json_t *json)
 {
     const json_t *meta = json_object_get(json, "metadata");
     struct k8s_object *o = ARENA_NEW(a, struct k8s_object);

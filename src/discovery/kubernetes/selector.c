@@ -36,15 +36,20 @@ static bool check_key(struct str key, struct err *err)
 {
     size_t slash = str_find_byte(key, '/');
     struct str name = slash == STR_NPOS ? key : str_from(key, slash + 1);
-    if (is_word(name, "-_.", NAME_BYTES_MAX) && (slash == STR_NPOS || is_subdomain(str_sub(key, 0, slash))))
+    if (is_word(name, "-_.", NAME_BYTES_MAX) &&
+        (slash == STR_NPOS || is_subdomain(str_sub(key, 0, slash))))
         return true;
-    return err_set(err, ERR_INVALID, "unable to parse requirement: Invalid value: \"%.*s\": no label key", STR_ARG(key));
+    return err_set(err, ERR_INVALID,
+                   "unable to parse requirement: Invalid value: \"%.*s\": no label key",
+                   STR_ARG(key));
 }
 
 static bool check_value(struct str value, struct err *err)
 {
     return value.n == 0 || is_word(value, "-_.", NAME_BYTES_MAX) ||
-           err_set(err, ERR_INVALID, "unable to parse requirement: Invalid value: \"%.*s\": no label value", STR_ARG(value));
+           err_set(err, ERR_INVALID,
+                   "unable to parse requirement: Invalid value: \"%.*s\": no label value",
+                   STR_ARG(value));
 }
 
 /* ---- Label selectors ---- */
@@ -52,8 +57,9 @@ static bool check_value(struct str value, struct err *err)
 /* The next token: an operator, a parenthesis, a comma, or a word; empty at the end. */
 static struct str next_token(struct str *rest)
 {
-    static const struct str operators[] = { STR_INIT("=="), STR_INIT("!="), STR_INIT("="), STR_INIT("!"), STR_INIT("("),
-                                            STR_INIT(")"),  STR_INIT(","),  STR_INIT("<"), STR_INIT(">") };
+    static const struct str operators[] = { STR_INIT("=="), STR_INIT("!="), STR_INIT("="),
+                                            STR_INIT("!"),  STR_INIT("("),  STR_INIT(")"),
+                                            STR_INIT(","),  STR_INIT("<"),  STR_INIT(">") };
     *rest = str_trim(*rest);
     size_t n = 0;
     for (size_t i = 0; i < ARRAY_LEN(operators); i++)
@@ -61,7 +67,8 @@ static struct str next_token(struct str *rest)
             *rest = str_from(*rest, operators[i].n);
             return operators[i];
         }
-    while (n < rest->n && !ascii_is_space(rest->p[n]) && str_find_byte(STR("=!(),<>"), rest->p[n]) == STR_NPOS)
+    while (n < rest->n && !ascii_is_space(rest->p[n]) &&
+           str_find_byte(STR("=!(),<>"), rest->p[n]) == STR_NPOS)
         n++;
     struct str word = str_sub(*rest, 0, n);
     *rest = str_from(*rest, n);
@@ -80,7 +87,8 @@ static bool is_any_of(struct str token, struct str set)
 
 static bool expected(struct str found, const char *what, struct err *err)
 {
-    return err_set(err, ERR_INVALID, "unable to parse requirement: found '%.*s', expected: %s", STR_ARG(found), what);
+    return err_set(err, ERR_INVALID, "unable to parse requirement: found '%.*s', expected: %s",
+                   STR_ARG(found), what);
 }
 
 /* "(a,,b)" */
@@ -129,7 +137,9 @@ static bool check_requirement(struct str *rest, struct err *err)
     struct str value = next.n == 0 || str_eq(next, STR(",")) ? STR_EMPTY : next_token(rest);
     int64_t number;
     if (is_any_of(op, STR("<>")) && !num_parse_i64(value, 10, &number))
-        return err_set(err, ERR_INVALID, "unable to parse requirement: for 'Gt', 'Lt' operators, the value must be an integer");
+        return err_set(
+            err, ERR_INVALID,
+            "unable to parse requirement: for 'Gt', 'Lt' operators, the value must be an integer");
     return check_value(value, err);
 }
 
@@ -142,7 +152,8 @@ bool k8s_label_selector_check(struct str text, struct err *err)
         if (token.n == 0)
             return true;
         if (!str_eq(token, STR(",")))
-            return err_set(err, ERR_INVALID, "found '%.*s', expected: ',' or 'end of string'", STR_ARG(token));
+            return err_set(err, ERR_INVALID, "found '%.*s', expected: ',' or 'end of string'",
+                           STR_ARG(token));
         if (peek(text).n == 0)
             return err_set(err, ERR_INVALID, "found '', expected: identifier after ','");
     }
@@ -155,18 +166,22 @@ static bool check_term(struct str all, struct str term, struct err *err)
 {
     size_t eq = str_find_byte(term, '=');
     if (eq == STR_NPOS)
-        return err_set(err, ERR_INVALID, "invalid selector: '%.*s'; can't understand '%.*s'", STR_ARG(all), STR_ARG(term));
+        return err_set(err, ERR_INVALID, "invalid selector: '%.*s'; can't understand '%.*s'",
+                       STR_ARG(all), STR_ARG(term));
     struct str value = str_from(term, eq + 1);
     bool not_equal = eq > 0 && term.p[eq - 1] == '!';
     if (!not_equal && str_starts(value, STR("=")))
         value = str_from(value, 1);
     for (size_t i = 0; i < value.n; i++) {
         if (value.p[i] == '=')
-            return err_set(err, ERR_INVALID, "invalid field selector: unescaped character in value: =");
+            return err_set(err, ERR_INVALID,
+                           "invalid field selector: unescaped character in value: =");
         if (value.p[i] != '\\')
             continue;
         if (++i == value.n || str_find_byte(STR("\\,="), value.p[i]) == STR_NPOS)
-            return err_set(err, ERR_INVALID, "invalid field selector: invalid escape sequence: %.*s", STR_ARG(str_sub(value, i - 1, 2)));
+            return err_set(err, ERR_INVALID,
+                           "invalid field selector: invalid escape sequence: %.*s",
+                           STR_ARG(str_sub(value, i - 1, 2)));
     }
     return true;
 }

@@ -8,7 +8,9 @@
 
 #include <stdbool.h>
 
-MUST_CHECK bool k8s_label_selector_check(struct str text, struct err *err); /* "app=x,canary!=yes,tier in (a,b),!old" */
-MUST_CHECK bool k8s_field_selector_check(struct str text, struct err *err); /* "status.phase!=Pending,spec.nodeName=n1" */
+MUST_CHECK bool k8s_label_selector_check(
+    struct str text, struct err *err); /* "app=x,canary!=yes,tier in (a,b),!old" */
+MUST_CHECK bool k8s_field_selector_check(
+    struct str text, struct err *err); /* "status.phase!=Pending,spec.nodeName=n1" */
 
 #endif

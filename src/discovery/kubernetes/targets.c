@@ -4,12 +4,14 @@
 
 /* ---- What all have ---- */
 
-static const struct k8s_object *find(const struct k8s_stores *s, enum k8s_resource resource, struct str key)
+static const struct k8s_object *find(const struct k8s_stores *s, enum k8s_resource resource,
+                                     struct str key)
 {
     return s->of[resource] ? map_get(s->of[resource], key) : NULL;
 }
 
-static const struct k8s_object *find_in(const struct k8s_stores *s, enum k8s_resource resource, struct str namespace, struct str name)
+static const struct k8s_object *find_in(const struct k8s_stores *s, enum k8s_resource resource,
+                                        struct str namespace, struct str name)
 {
     struct arena scratch;
     if (!s->of[resource])
@@ -24,7 +26,8 @@ struct prefixes {
     const char *name, *label, *label_present, *annotation, *annotation_present;
 };
 #define PREFIXES(role)                                                                             \
-    { META role "_name", META role "_label_", META role "_labelpresent_", META role "_annotation_", META role "_annotationpresent_" }
+    { META role "_name", META role "_label_", META role "_labelpresent_",                          \
+      META role "_annotation_", META role "_annotationpresent_" }
 static const struct prefixes prefixes[K8S_RESOURCES] = {
     [K8S_PODS] = PREFIXES("pod"),
     [K8S_NODES] = PREFIXES("node"),
@@ -35,7 +38,8 @@ static const struct prefixes prefixes[K8S_RESOURCES] = {
     [K8S_NAMESPACES] = PREFIXES("namespace"),
 };
 
-static void put_pairs(struct label_draft *l, const char *prefix, const char *present, const struct str_map *m)
+static void put_pairs(struct label_draft *l, const char *prefix, const char *present,
+                      const struct str_map *m)
 {
     for (size_t i = 0; i < m->n; i++) {
         label_put_key(l, prefix, m->v[i].key, m->v[i].value);
@@ -53,7 +57,8 @@ static void put_meta(struct label_draft *l, enum k8s_resource resource, const st
 }
 
 /* Of the namespace or the node, if they are to be attached and known. */
-static void put_related(struct label_draft *l, enum k8s_resource resource, const struct k8s_stores *s, struct str name)
+static void put_related(struct label_draft *l, enum k8s_resource resource,
+                        const struct k8s_stores *s, struct str name)
 {
     bool wanted = resource == K8S_NODES ? s->attach->node : s->attach->namespace;
     const struct k8s_object *o = wanted && name.n ? find(s, resource, name) : NULL;
@@ -64,8 +69,8 @@ static void put_related(struct label_draft *l, enum k8s_resource resource, const
 /* ---- Pods ---- */
 
 /* The name of what controls the pod's controller: a deployment, a cron job. */
-static struct str grand_controller(const struct k8s_stores *s, enum k8s_resource resource, const struct k8s_object *pod,
-                                   struct str kind)
+static struct str grand_controller(const struct k8s_stores *s, enum k8s_resource resource,
+                                   const struct k8s_object *pod, struct str kind)
 {
     const struct k8s_object *owner = find_in(s, resource, pod->namespace, pod->controller.name);
     return owner && str_eq(owner->controller.kind, kind) ? owner->controller.name : STR_EMPTY;
@@ -84,7 +89,8 @@ static void put_pod(struct label_draft *l, const struct k8s_object *o, const str
     label_put(l, META "pod_controller_kind", o->controller.kind);
     label_put(l, META "pod_controller_name", o->controller.name);
     if (str_eq(o->controller.kind, STR("ReplicaSet")) && s->attach->deployment)
-        label_put(l, META "pod_deployment_name", grand_controller(s, K8S_REPLICASETS, o, STR("Deployment")));
+        label_put(l, META "pod_deployment_name",
+                  grand_controller(s, K8S_REPLICASETS, o, STR("Deployment")));
     if (!str_eq(o->controller.kind, STR("Job")))
         return;
     if (s->attach->job)
@@ -107,7 +113,8 @@ static void put_container_port(struct label_draft *l, const struct k8s_port *p, 
     label_put(l, META "pod_container_port_protocol", protocol);
 }
 
-static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s, struct group_draft *g)
+static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s,
+                        struct group_draft *g)
 {
     const struct k8s_pod *pod = &o->u.pod;
     /* A pod that starts or was evicted has no address. One whose node is not known is on none of the selected nodes. */
@@ -119,7 +126,8 @@ static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s, 
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
     for (size_t i = 0; i < pod->containers_count; i++) {
         const struct k8s_container *c = &pod->containers[i];
-        for (size_t k = 0; k < c->ports.n || k == 0; k++) { /* without ports it is one target, too */
+        for (size_t k = 0; k < c->ports.n || k == 0;
+             k++) { /* without ports it is one target, too */
             struct label_draft *t = group_draft_target(g);
             put_container(t, c);
             label_put(t, META "pod_container_id", c->id);
@@ -137,7 +145,8 @@ static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s, 
 
 static bool node_targets(const struct k8s_object *o, struct group_draft *g)
 {
-    static const char *const preferred[] = { "InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname" };
+    static const char *const preferred[] = { "InternalIP",  "InternalDNS",  "ExternalIP",
+                                             "ExternalDNS", "LegacyHostIP", "Hostname" };
     const struct k8s_node *node = &o->u.node;
     const char *type = NULL;
     for (size_t i = 0; !type && i < ARRAY_LEN(preferred); i++)
@@ -147,7 +156,8 @@ static bool node_targets(const struct k8s_object *o, struct group_draft *g)
         return false;
     label_put(&g->labels, META "node_provider_id", node->provider_id);
     for (size_t i = 0; i < node->conditions.n; i++)
-        label_put_key(&g->labels, META "node_condition_", node->conditions.v[i].key, node->conditions.v[i].value);
+        label_put_key(&g->labels, META "node_condition_", node->conditions.v[i].key,
+                      node->conditions.v[i].value);
     put_meta(&g->labels, K8S_NODES, o);
     struct label_draft *t = group_draft_target(g);
     label_put_address(t, str_map_get(&node->addresses, str_c(type)), node->kubelet_port);
@@ -167,7 +177,8 @@ static void put_service(struct label_draft *l, const struct k8s_object *o)
     put_meta(l, K8S_SERVICES, o);
 }
 
-static void service_targets(const struct k8s_object *o, const struct k8s_stores *s, struct group_draft *g)
+static void service_targets(const struct k8s_object *o, const struct k8s_stores *s,
+                            struct group_draft *g)
 {
     const struct k8s_service *service = &o->u.service;
     put_service(&g->labels, o);
@@ -175,7 +186,8 @@ static void service_targets(const struct k8s_object *o, const struct k8s_stores 
     for (size_t i = 0; i < service->ports.n; i++) {
         const struct k8s_port *p = &service->ports.v[i];
         struct label_draft *t = group_draft_target(g);
-        label_putf(t, "__address__", "%.*s.%.*s.svc:%lld", STR_ARG(o->name), STR_ARG(o->namespace), (long long)p->number);
+        label_putf(t, "__address__", "%.*s.%.*s.svc:%lld", STR_ARG(o->name), STR_ARG(o->namespace),
+                   (long long)p->number);
         label_put(t, META "service_port_name", p->name);
         label_put_i64(t, META "service_port_number", p->number);
         label_put(t, META "service_port_protocol", p->protocol);
@@ -202,7 +214,8 @@ struct endpoints_walk {
     struct map seen; /* key -> struct seen_pod, in the draft's arena */
 };
 
-static void put_endpoint(struct label_draft *t, const struct k8s_endpoint *e, const struct k8s_port *p)
+static void put_endpoint(struct label_draft *t, const struct k8s_endpoint *e,
+                         const struct k8s_port *p)
 {
     label_put(t, META "endpoint_port_name", p->name);
     label_put(t, META "endpoint_port_protocol", p->protocol);
@@ -219,7 +232,8 @@ static void put_condition(struct label_draft *t, const char *name, enum tristate
         label_put_bool(t, name, v == TRISTATE_TRUE);
 }
 
-static void put_slice_endpoint(struct label_draft *t, const struct k8s_endpoint *e, const struct k8s_port *p)
+static void put_slice_endpoint(struct label_draft *t, const struct k8s_endpoint *e,
+                               const struct k8s_port *p)
 {
     label_put(t, META "endpointslice_port_name", p->name);
     label_put(t, META "endpointslice_port_protocol", p->protocol);
@@ -234,11 +248,13 @@ static void put_slice_endpoint(struct label_draft *t, const struct k8s_endpoint 
     label_put(t, META "endpointslice_address_target_name", e->target.name);
     label_put(t, META "endpointslice_endpoint_node_name", e->node);
     label_put(t, META "endpointslice_endpoint_zone", e->zone);
-    put_pairs(t, META "endpointslice_endpoint_topology_", META "endpointslice_endpoint_topology_present_", &e->topology);
+    put_pairs(t, META "endpointslice_endpoint_topology_",
+              META "endpointslice_endpoint_topology_present_", &e->topology);
 }
 
 /* The port's container, if the pod has one; the last that matches. */
-static void put_matching_container(struct label_draft *t, const struct k8s_pod *pod, const struct k8s_port *port, bool slice)
+static void put_matching_container(struct label_draft *t, const struct k8s_pod *pod,
+                                   const struct k8s_port *port, bool slice)
 {
     for (size_t i = 0; i < pod->containers_count; i++) {
         const struct k8s_container *c = &pod->containers[i];
@@ -263,7 +279,8 @@ static struct seen_pod *note_pod(struct endpoints_walk *w, const struct k8s_obje
     return seen;
 }
 
-static void endpoint_target(struct endpoints_walk *w, struct str address, const struct k8s_endpoint *e, const struct k8s_port *p)
+static void endpoint_target(struct endpoints_walk *w, struct str address,
+                            const struct k8s_endpoint *e, const struct k8s_port *p)
 {
     struct label_draft *t = group_draft_target(w->g);
     bool node_is_target = str_eq(e->target.kind, STR("Node")) && (w->slice || e->node.n == 0);
@@ -277,7 +294,9 @@ static void endpoint_target(struct endpoints_walk *w, struct str address, const 
         put_endpoint(t, e, p);
     put_related(t, K8S_NODES, w->stores, node_is_target ? e->target.name : e->node);
     const struct k8s_object *pod =
-        str_eq(e->target.kind, STR("Pod")) ? find_in(w->stores, K8S_PODS, e->target.namespace, e->target.name) : NULL;
+        str_eq(e->target.kind, STR("Pod"))
+            ? find_in(w->stores, K8S_PODS, e->target.namespace, e->target.name)
+            : NULL;
     if (!pod)
         return;
     put_pod(t, pod, w->stores);
@@ -312,10 +331,12 @@ static void subset_targets(struct endpoints_walk *w, const struct k8s_subset *s)
     for (size_t p = 0; p < s->ports.n; p++)
         for (size_t i = 0; i < s->endpoints_count; i++)
             for (size_t k = 0; k < s->endpoints[i].addresses.n; k++)
-                endpoint_target(w, s->endpoints[i].addresses.v[k], &s->endpoints[i], &s->ports.v[p]);
+                endpoint_target(w, s->endpoints[i].addresses.v[k], &s->endpoints[i],
+                                &s->ports.v[p]);
 }
 
-static void all_subsets(const struct k8s_object *o, const struct k8s_stores *s, bool slice, struct group_draft *g)
+static void all_subsets(const struct k8s_object *o, const struct k8s_stores *s, bool slice,
+                        struct group_draft *g)
 {
     struct endpoints_walk w = { .stores = s, .g = g, .slice = slice };
     for (size_t i = 0; i < o->u.endpoints.subsets_count; i++)
@@ -328,7 +349,8 @@ static void all_subsets(const struct k8s_object *o, const struct k8s_stores *s, 
     map_deinit(&w.seen);
 }
 
-static void endpoints_targets(const struct k8s_object *o, const struct k8s_stores *s, struct group_draft *g)
+static void endpoints_targets(const struct k8s_object *o, const struct k8s_stores *s,
+                              struct group_draft *g)
 {
     const struct k8s_object *service = find(s, K8S_SERVICES, o->key);
     label_put(&g->labels, META "namespace", o->namespace);
@@ -339,7 +361,8 @@ static void endpoints_targets(const struct k8s_object *o, const struct k8s_store
     all_subsets(o, s, false, g);
 }
 
-static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s, struct group_draft *g)
+static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s,
+                          struct group_draft *g)
 {
     struct str name = str_map_get(&o->labels, STR("kubernetes.io/service-name"));
     const struct k8s_object *service = name.n ? find_in(s, K8S_SERVICES, o->namespace, name) : NULL;
@@ -351,7 +374,8 @@ static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s
         put_service(&g->labels, service);
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
     /* A dual-stack service lists the same endpoints again under its secondary IP family. */
-    if (!service || service->u.service.primary_family.n == 0 || str_eq(service->u.service.primary_family, type))
+    if (!service || service->u.service.primary_family.n == 0 ||
+        str_eq(service->u.service.primary_family, type))
         all_subsets(o, s, true, g);
 }
 
@@ -363,10 +387,12 @@ static bool host_matches(struct str pattern, struct str host)
     if (str_eq(pattern, host))
         return true;
     size_t dot = str_find_byte(host, '.');
-    return dot != STR_NPOS && str_starts(pattern, STR("*.")) && str_eq(str_from(pattern, 1), str_from(host, dot));
+    return dot != STR_NPOS && str_starts(pattern, STR("*.")) &&
+           str_eq(str_from(pattern, 1), str_from(host, dot));
 }
 
-static void ingress_targets(const struct k8s_object *o, const struct k8s_stores *s, struct group_draft *g)
+static void ingress_targets(const struct k8s_object *o, const struct k8s_stores *s,
+                            struct group_draft *g)
 {
     const struct k8s_ingress *ingress = &o->u.ingress;
     label_put(&g->labels, META "namespace", o->namespace);
@@ -393,15 +419,18 @@ static void ingress_targets(const struct k8s_object *o, const struct k8s_stores 
 struct str k8s_source(struct arena *a, enum k8s_resource resource, struct str key)
 {
     static const char *const names[K8S_RESOURCES] = {
-        [K8S_PODS] = "pod",           [K8S_NODES] = "node",
-        [K8S_SERVICES] = "svc",       [K8S_ENDPOINTS] = "endpoints",
-        [K8S_ENDPOINTSLICES] = "endpointslice", [K8S_INGRESSES] = "ingress",
+        [K8S_PODS] = "pod",
+        [K8S_NODES] = "node",
+        [K8S_SERVICES] = "svc",
+        [K8S_ENDPOINTS] = "endpoints",
+        [K8S_ENDPOINTSLICES] = "endpointslice",
+        [K8S_INGRESSES] = "ingress",
     };
     return arena_printf(a, "%s/%.*s", names[resource], STR_ARG(key));
 }
 
-bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o, const struct k8s_stores *stores, struct arena *a,
-                 struct group_draft *g)
+bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o,
+                 const struct k8s_stores *stores, struct arena *a, struct group_draft *g)
 {
     group_draft_init(g, a, k8s_source(a, resource, o->key));
     if (resource == K8S_NODES)

@@ -13,8 +13,10 @@ struct k8s_stores { /* what is known, by key; NULL: not asked for */
 };
 /* The group of an object of the role's own resource. Its draft is initialised here, with its source. False: what was known of
  * it stays (a node without address). */
-MUST_CHECK bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o, const struct k8s_stores *stores, struct arena *a,
+MUST_CHECK bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o,
+                            const struct k8s_stores *stores, struct arena *a,
                             struct group_draft *g);
-struct str k8s_source(struct arena *a, enum k8s_resource resource, struct str key); /* "pod/ns/name" */
+struct str k8s_source(struct arena *a, enum k8s_resource resource,
+                      struct str key); /* "pod/ns/name" */
 
 #endif

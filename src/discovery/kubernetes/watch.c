@@ -10,14 +10,14 @@
 
 #include <stdio.h>
 
-#define PAGE              500
-#define BACKOFF_MS_MIN    800
-#define BACKOFF_MS_MAX    30000
-#define WATCH_S_MIN       300 /* up to twice that */
-#define WATCH_GRACE_MS    30000
-#define SHORT_WATCH_MS    1000 /* one that ends sooner and brings nothing is not repeated at once */
-#define LIST_TIMEOUT_MS   60000
-#define SILENCE_MS        180000
+#define PAGE            500
+#define BACKOFF_MS_MIN  800
+#define BACKOFF_MS_MAX  30000
+#define WATCH_S_MIN     300 /* up to twice that */
+#define WATCH_GRACE_MS  30000
+#define SHORT_WATCH_MS  1000 /* one that ends sooner and brings nothing is not repeated at once */
+#define LIST_TIMEOUT_MS 60000
+#define SILENCE_MS      180000
 
 static const struct {
     const char *api, *name;
@@ -54,7 +54,8 @@ static void ask(struct k8s_watch *w)
     }
     buf_printf(&url, "/%s?", resources[w->resource].name);
     if (w->stage == K8S_WATCH) {
-        buf_printf(&url, "allowWatchBookmarks=true&timeoutSeconds=%lld&watch=true", (long long)seconds);
+        buf_printf(&url, "allowWatchBookmarks=true&timeoutSeconds=%lld&watch=true",
+                   (long long)seconds);
         http_form_add(&url, "resourceVersion", buf_view(&w->version));
     } else {
         buf_printf(&url, "limit=%d", PAGE);
@@ -107,7 +108,8 @@ void k8s_watch_wake(struct k8s_watch *w)
         return;
     }
     if (w->ask) {
-        log_warn("The Kubernetes API is silent, asking again", LOG_CSTR("resource", resources[w->resource].name),
+        log_warn("The Kubernetes API is silent, asking again",
+                 LOG_CSTR("resource", resources[w->resource].name),
                  LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
         mechanism_drop_ask(w->m, w->ask);
     }
@@ -119,7 +121,8 @@ static void retry(struct k8s_watch *w)
 {
     int64_t ms = w->backoff_ms ? 2 * w->backoff_ms : BACKOFF_MS_MIN;
     w->backoff_ms = ms < BACKOFF_MS_MAX ? ms : BACKOFF_MS_MAX;
-    w->retry = mono_add(w->m->now, w->backoff_ms + (int64_t)rng_below(&w->m->rng, (uint64_t)w->backoff_ms));
+    w->retry = mono_add(w->m->now,
+                        w->backoff_ms + (int64_t)rng_below(&w->m->rng, (uint64_t)w->backoff_ms));
 }
 
 /* ---- Objects ---- */
@@ -150,8 +153,9 @@ static void forget(struct k8s_watch *w, struct str key)
 static bool refuse(struct k8s_watch *w, const struct err *err)
 {
     w->broken = true;
-    log_warn("Bad answer of the Kubernetes API", LOG_ERR(err), LOG_CSTR("resource", resources[w->resource].name),
-             LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
+    log_warn("Bad answer of the Kubernetes API", LOG_ERR(err),
+             LOG_CSTR("resource", resources[w->resource].name), LOG_CSTR("discovery", "kubernetes"),
+             LOG_STR("config", w->m->consumer));
     return false;
 }
 
@@ -172,7 +176,8 @@ static bool take_error(struct k8s_watch *w, const json_t *status)
 {
     struct err err = { 0 };
     struct str reason = js_str(status, "reason");
-    w->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) || str_eq(reason, STR("Gone"));
+    w->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) ||
+              str_eq(reason, STR("Gone"));
     if (w->gone || js_i64(status, "code") == 429)
         return false;
     err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(status, "message")));
@@ -189,7 +194,8 @@ static bool take_event(void *arg, struct str text)
     struct str type = js_str(json, "type");
     const json_t *object = json_object_get(json, "object");
     bool ok = true;
-    if (str_eq(type, STR("ERROR")) || str_eq(js_str(json, "kind"), STR("Status"))) { /* the latter where it was refused */
+    if (str_eq(type, STR("ERROR")) ||
+        str_eq(js_str(json, "kind"), STR("Status"))) { /* the latter where it was refused */
         ok = take_error(w, object ? object : json);
     } else if (str_eq(type, STR("BOOKMARK"))) {
         put(&w->version, js_str(json_object_get(object, "metadata"), "resourceVersion"));
@@ -293,7 +299,8 @@ static void count(struct k8s_watch *w, const struct answer *r)
 static void fail(struct k8s_watch *w, const struct err *err)
 {
     counter_add_shared(&w->m->world->stats->kubernetes_failures, 1);
-    log_error("Failed to list or watch", LOG_ERR(err), LOG_CSTR("resource", resources[w->resource].name),
+    log_error("Failed to list or watch", LOG_ERR(err),
+              LOG_CSTR("resource", resources[w->resource].name),
               LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
     retry(w);
 }
@@ -302,7 +309,8 @@ static void end_watch(struct k8s_watch *w, const struct answer *r)
 {
     struct err err = { 0 };
     bool refused = r->status && r->status != 200, forgotten = w->gone || r->status == 410;
-    bool in_vain = r->status == 200 && w->events == 0 && w->backoff_ms > BACKOFF_MS_MIN && w->m->now.ms - w->since.ms < SHORT_WATCH_MS;
+    bool in_vain = r->status == 200 && w->events == 0 && w->backoff_ms > BACKOFF_MS_MIN &&
+                   w->m->now.ms - w->since.ms < SHORT_WATCH_MS;
     if (r->status != 429 && (refused || forgotten || w->broken || in_vain))
         begin_list(w);
     w->broken = false;
@@ -310,7 +318,8 @@ static void end_watch(struct k8s_watch *w, const struct answer *r)
     if (refused && !forgotten) {
         (void)!answer_check(r, &err);
         fail(w, &err);
-    } else if (w->events || w->m->now.ms - w->since.ms >= SHORT_WATCH_MS) { /* it ended as they do after some minutes */
+    } else if (w->events || w->m->now.ms - w->since.ms >=
+                                SHORT_WATCH_MS) { /* it ended as they do after some minutes */
         w->backoff_ms = 0;
         ask(w);
     } else if (r->status) {

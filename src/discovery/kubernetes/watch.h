@@ -23,7 +23,8 @@ struct k8s_watch {
     struct str namespace;                       /* empty: all */
     const struct kubernetes_selector *selector; /* NULL: all objects */
     /* Objects live until it returns; NULL is what is not there before or after. */
-    void (*changed)(struct k8s_watch *w, const struct k8s_object *before, const struct k8s_object *now);
+    void (*changed)(struct k8s_watch *w, const struct k8s_object *before,
+                    const struct k8s_object *now);
     void *owner;
 
     struct map objects; /* key -> struct k8s_object */
@@ -34,18 +35,19 @@ struct k8s_watch {
     struct ask *ask;
     struct json_split split;
     struct buf version, next_page;
-    uint64_t list; /* number of the list that is under way or was last */
+    uint64_t list;    /* number of the list that is under way or was last */
     bool list_is_new; /* the server is asked itself, not what it remembers */
     bool broken;      /* the watch brought an error, or what cannot be read */
     bool gone;        /* the watch was told that its version is too old */
     size_t events;    /* of this watch */
     mono_ms since;    /* when it was asked */
     mono_ms heard;    /* of it last */
-    mono_ms silence;  /* when to see whether it is still there; MONO_NEVER: it has sent no bookmark */
-    mono_ms retry;    /* MONO_NEVER: something is under way */
+    mono_ms
+        silence;   /* when to see whether it is still there; MONO_NEVER: it has sent no bookmark */
+    mono_ms retry; /* MONO_NEVER: something is under way */
     int64_t backoff_ms;
 };
-void k8s_watch_start(struct k8s_watch *w); /* the fields above are set */
+void k8s_watch_start(struct k8s_watch *w);         /* the fields above are set */
 mono_ms k8s_watch_next(const struct k8s_watch *w); /* when it wants to be woken */
 void k8s_watch_wake(struct k8s_watch *w);
 MUST_CHECK bool k8s_watch_piece(struct k8s_watch *w, struct str bytes);

@@ -16,8 +16,10 @@ struct discord_config {
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct discord_config, "true"),
     RECEIVER_HTTP_CONFIG(struct discord_config),
-    BIND_SCALAR(struct discord_config, webhook_url, "webhook_url", "Webhook.", &http_secret_url_scalar),
-    BIND_STR(struct discord_config, webhook_url_file, "webhook_url_file", "File of the webhook's URL."),
+    BIND_SCALAR(struct discord_config, webhook_url, "webhook_url", "Webhook.",
+                &http_secret_url_scalar),
+    BIND_STR(struct discord_config, webhook_url_file, "webhook_url_file",
+             "File of the webhook's URL."),
     BIND_STR(struct discord_config, content, "content", "Text above the embed.", .templated = true),
     BIND_STR(struct discord_config, title, "title", "Title.", .templated = true,
              .fallback = "{{ template \"discord.default.title\" . }}"),
@@ -31,7 +33,8 @@ static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct discord_config *c = object;
     (void)b;
-    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file", err);
+    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                           err);
 }
 
 /* ---- Sending ---- */
@@ -49,7 +52,8 @@ static bool is_url(struct send_attempt *at, struct str s)
     struct err err = { 0 };
     if (http_url_parse_request(at->arena, s, &url, &err))
         return true;
-    log_warn("Bad avatar url", LOG_CSTR("integration", "discord"), LOG_STR("receiver", at->n->receiver), LOG_ERR(&err));
+    log_warn("Bad avatar url", LOG_CSTR("integration", "discord"),
+             LOG_STR("receiver", at->n->receiver), LOG_ERR(&err));
     return false;
 }
 
@@ -57,7 +61,8 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
 {
     const struct discord_config *c = at->config;
     struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    struct str description = send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
+    struct str description =
+        send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
     struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("content"), content);
@@ -74,8 +79,8 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct discord_config *c = at->config;
     const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
@@ -83,7 +88,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 }
 
 const struct receiver_row discord_row = {
-    .bind = RECEIVER_TYPE("discord.plain", struct discord_config, fields, .title = "discord_configs", .check = check),
+    .bind = RECEIVER_TYPE("discord.plain", struct discord_config, fields,
+                          .title = "discord_configs", .check = check),
     .name = "discord",
     .finish = receiver_finish_http,
     .step = step,

@@ -23,13 +23,14 @@ struct email_threading {
 };
 struct email_config {
     struct receiver_common common; /* http_config is always NULL */
-    struct str to, from; /* (t) */
+    struct str to, from;           /* (t) */
     struct str hello;
     struct smtp_smarthost smarthost;
-    struct str auth_username, auth_password, auth_password_file, auth_secret, auth_secret_file, auth_identity;
+    struct str auth_username, auth_password, auth_password_file, auth_secret, auth_secret_file,
+        auth_identity;
     struct str_map headers; /* canonical names -> (t); receivers in use have From, To and Subject */
     struct str html, text;  /* (t) */
-    enum tristate require_tls; /* finished: never absent */
+    enum tristate require_tls;          /* finished: never absent */
     struct http_tls_config *tls_config; /* finished: never NULL */
     enum tristate force_implicit_tls;
     struct email_threading threading;
@@ -44,33 +45,40 @@ static const struct bind threading_fields[] = {
     BIND_STR(struct email_threading, thread_by_date, "thread_by_date",
              "A thread for each day (daily), or one (none)."),
 };
-static const struct bind_type threading_bind =
-    BIND_TYPE("config.ThreadingConfig", struct email_threading, threading_fields, .title = "threading");
+static const struct bind_type threading_bind = BIND_TYPE(
+    "config.ThreadingConfig", struct email_threading, threading_fields, .title = "threading");
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct email_config, "false"),
     BIND_STR(struct email_config, to, "to", "Addresses of the mail.", .templated = true,
              .required = "missing to address in email config"),
-    BIND_STR(struct email_config, from, "from", "Address of the sender.", .templated = true, .inherit = true),
+    BIND_STR(struct email_config, from, "from", "Address of the sender.", .templated = true,
+             .inherit = true),
     BIND_STR(struct email_config, hello, "hello", "Name in the SMTP greeting.", .inherit = true),
-    BIND_SCALAR(struct email_config, smarthost, "smarthost", "Mail server, host:port.", &smtp_smarthost_scalar,
-                .inherit = true),
-    BIND_STR(struct email_config, auth_username, "auth_username", "User of SMTP authentication.", .inherit = true),
+    BIND_SCALAR(struct email_config, smarthost, "smarthost", "Mail server, host:port.",
+                &smtp_smarthost_scalar, .inherit = true),
+    BIND_STR(struct email_config, auth_username, "auth_username", "User of SMTP authentication.",
+             .inherit = true),
     BIND_SECRET(struct email_config, auth_password, "auth_password", "Password of PLAIN and LOGIN.",
                 .inherit = true),
     BIND_STR(struct email_config, auth_password_file, "auth_password_file", "File of the password.",
              .inherit = true),
-    BIND_SECRET(struct email_config, auth_secret, "auth_secret", "Secret of CRAM-MD5.", .inherit = true),
-    BIND_STR(struct email_config, auth_secret_file, "auth_secret_file", "File of the secret.", .inherit = true),
-    BIND_STR(struct email_config, auth_identity, "auth_identity", "Identity of PLAIN.", .inherit = true),
-    BIND_STR_MAP(struct email_config, headers, "headers", "Further headers; Subject, To and From may be replaced.",
-                 .templated = true),
-    BIND_STR(struct email_config, html, "html", "Body as HTML.", .templated = true, .fallback = HTML_DEFAULT),
+    BIND_SECRET(struct email_config, auth_secret, "auth_secret", "Secret of CRAM-MD5.",
+                .inherit = true),
+    BIND_STR(struct email_config, auth_secret_file, "auth_secret_file", "File of the secret.",
+             .inherit = true),
+    BIND_STR(struct email_config, auth_identity, "auth_identity", "Identity of PLAIN.",
+             .inherit = true),
+    BIND_STR_MAP(struct email_config, headers, "headers",
+                 "Further headers; Subject, To and From may be replaced.", .templated = true),
+    BIND_STR(struct email_config, html, "html", "Body as HTML.", .templated = true,
+             .fallback = HTML_DEFAULT),
     BIND_STR(struct email_config, text, "text", "Body as plain text.", .templated = true),
-    BIND_TRISTATE(struct email_config, require_tls, "require_tls", "Refuse servers that do not offer STARTTLS.",
-                  .inherit = true),
-    BIND_POINTER(struct email_config, tls_config, "tls_config", "TLS settings; relative paths are not resolved.",
-                 &http_tls_config_bind, .inherit = true),
+    BIND_TRISTATE(struct email_config, require_tls, "require_tls",
+                  "Refuse servers that do not offer STARTTLS.", .inherit = true),
+    BIND_POINTER(struct email_config, tls_config, "tls_config",
+                 "TLS settings; relative paths are not resolved.", &http_tls_config_bind,
+                 .inherit = true),
     BIND_TRISTATE(struct email_config, force_implicit_tls, "force_implicit_tls",
                   "TLS from the first byte; if absent: on port 465.", .inherit = true),
     BIND_OBJECT(struct email_config, threading, "threading", "Threads of mails.", &threading_bind),
@@ -85,7 +93,8 @@ static bool canonical_headers(struct binding *b, struct email_config *c, struct 
         http_header_canonical(&name, c->headers.v[i].key);
         struct str key = arena_str_take(b->arena, &name);
         if (str_map_has(&done, key))
-            return err_set(err, ERR_INVALID, "duplicate header %s in email config", bind_quote(key).text);
+            return err_set(err, ERR_INVALID, "duplicate header %s in email config",
+                           bind_quote(key).text);
         v[done.n++] = (struct str_pair){ key, c->headers.v[i].value };
     }
     if (c->headers.v)
@@ -100,12 +109,14 @@ static bool check_threading(const struct email_config *c, struct err *err)
     static const struct str conflicts[] = { STR_INIT("References"), STR_INIT("In-Reply-To") };
     for (size_t i = 0; i < ARRAY_LEN(conflicts); i++)
         if (str_map_has(&c->headers, conflicts[i]))
-            return err_set(err, ERR_INVALID,
-                           "conflicting configuration: threading.enabled conflicts with custom %.*s header",
-                           STR_ARG(conflicts[i]));
+            return err_set(
+                err, ERR_INVALID,
+                "conflicting configuration: threading.enabled conflicts with custom %.*s header",
+                STR_ARG(conflicts[i]));
     struct str by = c->threading.thread_by_date;
     if (!str_eq(by, STR("none")) && !str_eq(by, STR("daily")))
-        return err_set(err, ERR_INVALID, "threading.thread_by_date must be either 'none' or 'daily'");
+        return err_set(err, ERR_INVALID,
+                       "threading.thread_by_date must be either 'none' or 'daily'");
     return true;
 }
 
@@ -120,7 +131,8 @@ static void inherit_str(struct str *own, struct str global)
         *own = global;
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct email_config *c = config;
     if (!c->tls_config) {
@@ -187,7 +199,8 @@ static void write_headers(struct send_render *r, const struct email_config *c, s
     for (size_t i = 0; i < c->headers.n; i++) {
         struct str name = c->headers.v[i].key;
         email_write_header(out, name,
-                           send_field(r, c->headers.v[i].value, "execute \"%.*s\" header template", STR_ARG(name)));
+                           send_field(r, c->headers.v[i].value, "execute \"%.*s\" header template",
+                                      STR_ARG(name)));
     }
 }
 
@@ -203,7 +216,8 @@ static void unique(const struct send_attempt *at, const char *use, uint8_t out[S
 
 static void local_time(struct send_attempt *at, struct str layout, struct buf *out)
 {
-    struct go_time t = { .t = at->now, .zone = at->env->zone ? at->env->zone(NULL, STR("Local")) : NULL };
+    struct go_time t = { .t = at->now,
+                         .zone = at->env->zone ? at->env->zone(NULL, STR("Local")) : NULL };
     go_time_format(out, layout, &t);
 }
 
@@ -212,32 +226,35 @@ static void write_threading(struct send_attempt *at, const struct email_config *
     struct buf day = { 0 };
     if (str_eq(c->threading.thread_by_date, STR("daily")))
         local_time(at, STR("2006-01-02"), &day);
-    struct str id = arena_printf(at->arena, "<alert-%.*s-%.*s@alertmanager>", STR_ARG(str_sub(send_group_id(at), 0, 16)),
-                                 STR_ARG(buf_view(&day)));
+    struct str id =
+        arena_printf(at->arena, "<alert-%.*s-%.*s@alertmanager>",
+                     STR_ARG(str_sub(send_group_id(at), 0, 16)), STR_ARG(buf_view(&day)));
     buf_printf(out, "References: %.*s\r\nIn-Reply-To: %.*s\r\n", STR_ARG(id), STR_ARG(id));
     buf_deinit(&day);
 }
 
-static void write_own_headers(struct send_attempt *at, const struct email_config *c, struct str boundary,
-                              struct buf *out)
+static void write_own_headers(struct send_attempt *at, const struct email_config *c,
+                              struct str boundary, struct buf *out)
 {
     if (!str_map_has(&c->headers, MESSAGE_ID)) {
         uint8_t random[SHA256_BYTES];
         unique(at, "id", random);
-        buf_printf(out, "Message-Id: <%lld%09d.%" PRIu64 "@%.*s>\r\n", (long long)at->now.s, (int)at->now.ns,
-                   get_be64(random), STR_ARG(at->env->hostname));
+        buf_printf(out, "Message-Id: <%lld%09d.%" PRIu64 "@%.*s>\r\n", (long long)at->now.s,
+                   (int)at->now.ns, get_be64(random), STR_ARG(at->env->hostname));
     }
     if (c->threading.enabled)
         write_threading(at, c, out);
     buf_c(out, "Date: ");
     local_time(at, STR("Mon, 02 Jan 2006 15:04:05 -0700"), out);
-    buf_printf(out, "\r\nContent-Type: multipart/alternative;  boundary=%.*s\r\nMIME-Version: 1.0\r\n\r\n",
-               STR_ARG(boundary));
+    buf_printf(
+        out, "\r\nContent-Type: multipart/alternative;  boundary=%.*s\r\nMIME-Version: 1.0\r\n\r\n",
+        STR_ARG(boundary));
 }
 
 /* A part that fails does not hold back the mail, whose subject may be all that somebody needs to wake up: it is left out, or, if no
  * part is left, its error is sent. at->memory keeps that for the attempt's end. */
-static size_t render_parts(struct send_attempt *at, const struct email_config *c, struct send_render *r, struct email_part parts[2])
+static size_t render_parts(struct send_attempt *at, const struct email_config *c,
+                           struct send_render *r, struct email_part parts[2])
 {
     static const char plain[] = "text/plain; charset=UTF-8";
     struct err *err = ARENA_NEW(at->arena, struct err);
@@ -255,8 +272,8 @@ static size_t render_parts(struct send_attempt *at, const struct email_config *c
     return n;
 }
 
-static bool build_message(struct send_attempt *at, const struct email_config *c, struct send_render *r, struct str *out,
-                          struct err *err)
+static bool build_message(struct send_attempt *at, const struct email_config *c,
+                          struct send_render *r, struct str *out, struct err *err)
 {
     struct buf b = { 0 };
     struct email_part parts[2];
@@ -304,7 +321,8 @@ static bool render(void *arg, struct smtp_job *job, struct err *err)
 /* ---- the job ---- */
 
 /* The file wins; what is wrong with it is told when the mechanism that needs it comes up. */
-static struct str secret(struct send_attempt *at, struct str inline_, struct str file, bool trim, struct str *error)
+static struct str secret(struct send_attempt *at, struct str inline_, struct str file, bool trim,
+                         struct str *error)
 {
     struct err err = { 0 };
     struct str s = inline_;
@@ -315,10 +333,12 @@ static struct str secret(struct send_attempt *at, struct str inline_, struct str
     return s;
 }
 
-static enum send_verdict start(struct send_attempt *at, const struct email_config *c, struct send_request *next)
+static enum send_verdict start(struct send_attempt *at, const struct email_config *c,
+                               struct send_request *next)
 {
     struct smtp_job *job = ARENA_NEW(at->arena, struct smtp_job);
-    bool by_port = c->force_implicit_tls == TRISTATE_ABSENT && str_eq(c->smarthost.port, STR("465"));
+    bool by_port =
+        c->force_implicit_tls == TRISTATE_ABSENT && str_eq(c->smarthost.port, STR("465"));
     *job = (struct smtp_job){
         .host = c->smarthost.host,
         .port = c->smarthost.port,
@@ -331,14 +351,16 @@ static enum send_verdict start(struct send_attempt *at, const struct email_confi
         .render = render,
         .render_arg = at,
     };
-    job->auth_password = secret(at, c->auth_password, c->auth_password_file, true, &job->auth_password_error);
-    job->auth_secret = secret(at, c->auth_secret, c->auth_secret_file, false, &job->auth_secret_error);
+    job->auth_password =
+        secret(at, c->auth_password, c->auth_password_file, true, &job->auth_password_error);
+    job->auth_secret =
+        secret(at, c->auth_secret, c->auth_secret_file, false, &job->auth_secret_error);
     *next = (struct send_request){ .smtp = job };
     return SEND_REQUEST;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     if (!res)
         return start(at, at->config, next);
@@ -350,7 +372,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 }
 
 const struct receiver_row email_row = {
-    .bind = RECEIVER_TYPE("config.plain", struct email_config, fields, .title = "email_configs", .check = check),
+    .bind = RECEIVER_TYPE("config.plain", struct email_config, fields, .title = "email_configs",
+                          .check = check),
     .name = "email",
     .finish = finish,
     .step = step,

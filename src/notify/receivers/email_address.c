@@ -16,8 +16,8 @@
 /* ---- Tokens ---- */
 
 enum token_kind {
-    TOKEN_ATOM, /* may contain dots in any position */
-    TOKEN_QUOTED, /* "text" */
+    TOKEN_ATOM,    /* may contain dots in any position */
+    TOKEN_QUOTED,  /* "text" */
     TOKEN_LITERAL, /* [192.0.2.1] */
     TOKEN_OPEN_ANGLE,
     TOKEN_CLOSE_ANGLE,
@@ -176,15 +176,15 @@ static bool add_address(struct arena *a, struct token local, struct token domain
 /* Each comment shows the input that leads to the state. */
 enum state {
     STATE_ERROR,
-    STATE_START, /* nothing, "," or "group:" */
-    STATE_WORD, /* ann */
-    STATE_NAME, /* Ann Lee */
-    STATE_AT, /* ann@ */
-    STATE_ANGLE, /* Ann Lee < */
-    STATE_ANGLE_WORD, /* Ann Lee <ann */
-    STATE_ANGLE_AT, /* Ann Lee <ann@ */
+    STATE_START,        /* nothing, "," or "group:" */
+    STATE_WORD,         /* ann */
+    STATE_NAME,         /* Ann Lee */
+    STATE_AT,           /* ann@ */
+    STATE_ANGLE,        /* Ann Lee < */
+    STATE_ANGLE_WORD,   /* Ann Lee <ann */
+    STATE_ANGLE_AT,     /* Ann Lee <ann@ */
     STATE_ANGLE_DOMAIN, /* Ann Lee <ann@example.org */
-    STATE_COMPLETE, /* a whole address or group */
+    STATE_COMPLETE,     /* a whole address or group */
     STATE_ACCEPT,
 };
 

@@ -3,9 +3,9 @@
 
 #include "base/utf8.h"
 
-#define LINE_BYTES_MAX    76 /* with the "=" of a soft break */
-#define HEADER_LINE_MAX   998 /* RFC 5322; some servers refuse a mail with a longer one */
-#define WORD_BYTES_MAX    63 /* content of an encoded word of 75 */
+#define LINE_BYTES_MAX  76  /* with the "=" of a soft break */
+#define HEADER_LINE_MAX 998 /* RFC 5322; some servers refuse a mail with a longer one */
+#define WORD_BYTES_MAX  63  /* content of an encoded word of 75 */
 
 /* ---- encoded words ---- */
 
@@ -121,11 +121,13 @@ void email_write_quoted(struct buf *out, struct str text)
 
 /* ---- multipart ---- */
 
-void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts, size_t n)
+void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts,
+                           size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         buf_printf(out, "%s--%.*s\r\n", i > 0 ? "\r\n" : "", STR_ARG(boundary));
-        buf_printf(out, "Content-Transfer-Encoding: quoted-printable\r\nContent-Type: %s\r\n\r\n", parts[i].type);
+        buf_printf(out, "Content-Transfer-Encoding: quoted-printable\r\nContent-Type: %s\r\n\r\n",
+                   parts[i].type);
         email_write_quoted(out, parts[i].text);
     }
     buf_printf(out, "\r\n--%.*s--\r\n", STR_ARG(boundary));

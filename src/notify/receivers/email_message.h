@@ -21,7 +21,8 @@ struct email_addresses {
 /* Parses an RFC 5322 address list and returns its addresses in the arena, without display names
  * and comments. A group contributes its members, so the result can be empty. Fails with ERR_INVALID,
  * or with ERR_LIMIT for more than EMAIL_ADDRESSES_MAX addresses. */
-MUST_CHECK bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out, struct err *err);
+MUST_CHECK bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out,
+                                      struct err *err);
 
 /* A header value: as it is, or in encoded words (`=?utf-8?q?...?=`) if it is not plain ASCII. */
 void email_write_word(struct buf *out, struct str value);
@@ -35,6 +36,7 @@ struct email_part {
     struct str text;
 };
 /* The parts between boundaries, each quoted-printable. */
-void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts, size_t n);
+void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts,
+                           size_t n);
 
 #endif

@@ -1,8 +1,8 @@
 /* incident.io: the webhook's data, within its size. */
 #include "base/log.h"
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "json/reader.h"
 
 /* ---- Configuration ---- */
 
@@ -10,21 +10,25 @@ struct incidentio_config {
     struct receiver_common common;
     struct str url, url_file;
     struct str alert_source_token, alert_source_token_file; /* secret */
-    struct str alert_source_token_loaded;                   /* what the file held when it was loaded */
-    uint64_t max_alerts; /* 0: all */
-    int64_t timeout_ns;  /* 0: none */
+    struct str alert_source_token_loaded; /* what the file held when it was loaded */
+    uint64_t max_alerts;                  /* 0: all */
+    int64_t timeout_ns;                   /* 0: none */
 };
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct incidentio_config, "true"),
     RECEIVER_HTTP_CONFIG(struct incidentio_config),
-    BIND_SCALAR(struct incidentio_config, url, "url", "Alert source.", &http_url_scalar, .always = true),
+    BIND_SCALAR(struct incidentio_config, url, "url", "Alert source.", &http_url_scalar,
+                .always = true),
     BIND_STR(struct incidentio_config, url_file, "url_file", "File of the URL.", .always = true),
-    BIND_SECRET(struct incidentio_config, alert_source_token, "alert_source_token", "Token of the alert source."),
-    BIND_STR(struct incidentio_config, alert_source_token_file, "alert_source_token_file", "File of the token."),
-    BIND_U64(struct incidentio_config, max_alerts, "max_alerts", "Most alerts in one message; 0: all.",
-             .always = true),
-    BIND_GO_NS(struct incidentio_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.", .always = true),
+    BIND_SECRET(struct incidentio_config, alert_source_token, "alert_source_token",
+                "Token of the alert source."),
+    BIND_STR(struct incidentio_config, alert_source_token_file, "alert_source_token_file",
+             "File of the token."),
+    BIND_U64(struct incidentio_config, max_alerts, "max_alerts",
+             "Most alerts in one message; 0: all.", .always = true),
+    BIND_GO_NS(struct incidentio_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
+               .always = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -78,7 +82,8 @@ static struct str error_detail(struct send_attempt *at, struct str body)
                                            { "error", .text = &error },
                                            { "errors", .each = read_error, .into = &errors },
                                            { 0 } };
-    if (members_parse(at->arena, body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &(struct err){ 0 })) {
+    if (members_parse(at->arena, body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT,
+                      &(struct err){ 0 })) {
         add_detail(&all, message, ": ");
         add_detail(&all, error, ": ");
         add_detail(&all, buf_view(&errors), ": ");
@@ -91,19 +96,21 @@ static struct str error_detail(struct send_attempt *at, struct str body)
 static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
 {
     struct incidentio_config *c = config;
-    return receiver_load_secret(env, a, c->alert_source_token_file, "failed to read alert_source_token_file",
+    return receiver_load_secret(env, a, c->alert_source_token_file,
+                                "failed to read alert_source_token_file",
                                 &c->alert_source_token_loaded, err);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct incidentio_config *c = at->config;
     struct str url = c->url, token;
     if (res && !res->arrived)
         return send_no_answer(res, why, "incident.io", c->timeout_ns);
     if (res)
-        return send_check_status(res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(at, res->body), why);
+        return send_check_status(
+            res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(at, res->body), why);
     struct send_render r;
     send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
     size_t truncated = at->n->alerts_count - r.data.alerts_count;
@@ -119,7 +126,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     token = c->alert_source_token.n > 0 ? c->alert_source_token : c->alert_source_token_loaded;
     send_post_json(at, next, url, body);
     if (token.n > 0)
-        send_header(next, STR("Authorization"), arena_printf(at->arena, "Bearer %.*s", STR_ARG(token)));
+        send_header(next, STR("Authorization"),
+                    arena_printf(at->arena, "Bearer %.*s", STR_ARG(token)));
     next->timeout_ms = c->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
@@ -131,7 +139,8 @@ static uint64_t alerts_max(const void *config)
 }
 
 const struct receiver_row incidentio_row = {
-    .bind = RECEIVER_TYPE("incidentio.plain", struct incidentio_config, fields, .title = "incidentio_configs", .check = check),
+    .bind = RECEIVER_TYPE("incidentio.plain", struct incidentio_config, fields,
+                          .title = "incidentio_configs", .check = check),
     .name = "incidentio",
     .finish = receiver_finish_http,
     .step = step,

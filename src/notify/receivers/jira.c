@@ -7,14 +7,14 @@
  * as upstream. */
 #include "base/utf8.h"
 #include "http/url.h"
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "json/reader.h"
 
 /* ---- Configuration; (t): a template ---- */
 
 struct jira_field_config {
-    struct str template; /* (t) */
+    struct str template;         /* (t) */
     enum tristate enable_update; /* absent: true */
 };
 struct jira_config {
@@ -23,7 +23,7 @@ struct jira_config {
     struct str api_type; /* auto, cloud, datacenter */
     struct str project;  /* (t) */
     struct jira_field_config summary, description;
-    struct str_list labels; /* (t) */
+    struct str_list labels;          /* (t) */
     struct str priority, issue_type; /* (t) */
     struct str reopen_transition, resolve_transition, wont_fix_resolution;
     int64_t reopen_duration_ms;
@@ -31,7 +31,8 @@ struct jira_config {
 };
 
 /* summary and description: a text, or an object with the text in it. Each has its own default. */
-static enum bind_result field_short(struct binding *b, const struct yaml_node *node, void *object, bool *taken)
+static enum bind_result field_short(struct binding *b, const struct yaml_node *node, void *object,
+                                    bool *taken)
 {
     struct jira_field_config *f = object;
     if (node->kind == YAML_MAPPING || node->kind == YAML_SEQUENCE)
@@ -40,30 +41,34 @@ static enum bind_result field_short(struct binding *b, const struct yaml_node *n
     return bind_read_str(b, node, &f->template);
 }
 
-#define FIELD_ROWS(default_) \
-    { \
-        BIND_STR(struct jira_field_config, template, "template", "Text.", .templated = true, \
-                 .fallback = "{{ template \"jira.default." default_ "\" . }}"), \
-        BIND_TRISTATE(struct jira_field_config, enable_update, "enable_update", \
-                      "Whether later notifications change it; true if absent."), \
+#define FIELD_ROWS(default_)                                                                       \
+    {                                                                                              \
+        BIND_STR(struct jira_field_config, template, "template", "Text.", .templated = true,       \
+                 .fallback = "{{ template \"jira.default." default_ "\" . }}"),                    \
+        BIND_TRISTATE(struct jira_field_config, enable_update, "enable_update",                    \
+                      "Whether later notifications change it; true if absent."),                   \
     }
 static const struct bind summary_fields[] = FIELD_ROWS("summary");
 static const struct bind description_fields[] = FIELD_ROWS("description");
-static const struct bind_type summary_bind = BIND_TYPE("jira.plain", struct jira_field_config, summary_fields,
-                                                       .title = "summary", .parse_short = field_short);
-static const struct bind_type description_bind = BIND_TYPE(
-    "jira.plain", struct jira_field_config, description_fields, .title = "description", .parse_short = field_short);
+static const struct bind_type summary_bind =
+    BIND_TYPE("jira.plain", struct jira_field_config, summary_fields, .title = "summary",
+              .parse_short = field_short);
+static const struct bind_type description_bind =
+    BIND_TYPE("jira.plain", struct jira_field_config, description_fields, .title = "description",
+              .parse_short = field_short);
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct jira_config, "true"),
     RECEIVER_HTTP_CONFIG(struct jira_config),
-    BIND_SCALAR(struct jira_config, api_url, "api_url", "API of Jira.", &http_url_scalar, .inherit = true),
+    BIND_SCALAR(struct jira_config, api_url, "api_url", "API of Jira.", &http_url_scalar,
+                .inherit = true),
     BIND_STR(struct jira_config, api_type, "api_type", "cloud, datacenter, or auto by the host.",
              .fallback = "auto"),
     BIND_STR(struct jira_config, project, "project", "Project of issues.", .templated = true,
              .required = "missing project in jira_config"),
     BIND_OBJECT(struct jira_config, summary, "summary", "Summary of the issue.", &summary_bind),
-    BIND_OBJECT(struct jira_config, description, "description", "Description of the issue.", &description_bind),
+    BIND_OBJECT(struct jira_config, description, "description", "Description of the issue.",
+                &description_bind),
     BIND_STRS(struct jira_config, labels, "labels", "Labels of the issue.", .templated = true),
     BIND_STR(struct jira_config, priority, "priority", "Priority of the issue.", .templated = true,
              .fallback = "{{ template \"jira.default.priority\" . }}"),
@@ -71,13 +76,14 @@ static const struct bind fields[] = {
              .required = "missing issue_type in jira_config"),
     BIND_STR(struct jira_config, reopen_transition, "reopen_transition",
              "Transition that opens a closed issue again."),
-    BIND_STR(struct jira_config, resolve_transition, "resolve_transition", "Transition that closes an issue."),
+    BIND_STR(struct jira_config, resolve_transition, "resolve_transition",
+             "Transition that closes an issue."),
     BIND_STR(struct jira_config, wont_fix_resolution, "wont_fix_resolution",
              "Resolution that is never opened again."),
     BIND_SCALAR(struct jira_config, reopen_duration_ms, "reopen_duration",
                 "How long a closed issue may be opened again.", &duration_scalar),
-    BIND_TREE(struct jira_config, fields, "fields", "Further fields of the issue.", .templated = true,
-              .go_type = "map[string]interface {}"),
+    BIND_TREE(struct jira_config, fields, "fields", "Further fields of the issue.",
+              .templated = true, .go_type = "map[string]interface {}"),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -86,16 +92,19 @@ static bool check(struct binding *b, void *object, struct err *err)
     (void)b;
     if (!str_eq(c->api_type, STR("auto")) && !str_eq(c->api_type, STR("cloud")) &&
         !str_eq(c->api_type, STR("datacenter")))
-        return err_set(err, ERR_INVALID, "unknown api_type on jira_config, must be auto, cloud or datacenter");
+        return err_set(err, ERR_INVALID,
+                       "unknown api_type on jira_config, must be auto, cloud or datacenter");
     return true;
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct jira_config *c = config;
     (void)a;
     receiver_inherit_http(&c->common, global);
-    return receiver_inherit_url(&c->api_url, global->jira_api_url, "no global Jira Cloud URL set", err);
+    return receiver_inherit_url(&c->api_url, global->jira_api_url, "no global Jira Cloud URL set",
+                                err);
 }
 
 /* ---- Sending ---- */
@@ -107,7 +116,7 @@ enum { STATE_START, STATE_SEARCH, STATE_CREATE, STATE_UPDATE, STATE_TRANSITIONS,
 
 struct issue {
     struct str key, category; /* of its status; empty: unknown */
-    size_t found; /* by the search */
+    size_t found;             /* by the search */
 };
 struct memory {
     struct send_render render;
@@ -118,8 +127,8 @@ struct memory {
 
 /* ---- requests ---- */
 
-static enum send_verdict request(struct send_attempt *at, struct send_request *next, int state, const char *method,
-                                 struct str path, struct str body)
+static enum send_verdict request(struct send_attempt *at, struct send_request *next, int state,
+                                 const char *method, struct str path, struct str body)
 {
     const struct jira_config *c = at->config;
     struct str url = send_url_join(at->arena, c->api_url, path);
@@ -160,7 +169,8 @@ static struct str alert_label(struct send_attempt *at)
     return arena_printf(at->arena, "ALERT{%.*s}", STR_ARG(send_group_id(at)));
 }
 
-static void write_jql(struct send_attempt *at, const struct jira_config *c, struct str project, struct buf *b)
+static void write_jql(struct send_attempt *at, const struct jira_config *c, struct str project,
+                      struct buf *b)
 {
     int64_t minutes = c->reopen_duration_ms / 60000;
     if (c->wont_fix_resolution.n > 0) {
@@ -169,7 +179,8 @@ static void write_jql(struct send_attempt *at, const struct jira_config *c, stru
         buf_c(b, ") and ");
     }
     if (send_is_firing(at) && c->reopen_transition.n > 0 && minutes > 0)
-        buf_printf(b, "(resolutiondate is EMPTY OR resolutiondate >= -%lldm) and ", (long long)minutes);
+        buf_printf(b, "(resolutiondate is EMPTY OR resolutiondate >= -%lldm) and ",
+                   (long long)minutes);
     else
         buf_c(b, "statusCategory != Done and ");
     buf_c(b, "project=");
@@ -179,19 +190,23 @@ static void write_jql(struct send_attempt *at, const struct jira_config *c, stru
     buf_c(b, " order by status ASC,resolutiondate DESC");
 }
 
-static enum send_verdict start(struct send_attempt *at, const struct jira_config *c, struct send_request *next,
-                               struct send_error *why)
+static enum send_verdict start(struct send_attempt *at, const struct jira_config *c,
+                               struct send_request *next, struct send_error *why)
 {
     struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
     struct buf jql = { 0 };
     send_render_init(&m->render, at, 0);
     m->project = send_text(&m->render, c->project);
     if (m->render.failed)
-        return send_template_failed(why, &m->render, "failed to look up existing issues: invalid project template or value: ");
+        return send_template_failed(
+            why, &m->render,
+            "failed to look up existing issues: invalid project template or value: ");
     write_jql(at, c, m->project, &jql);
-    struct str body = arena_printf(at->arena, "{\"fields\":[\"status\"],\"jql\":%s,\"maxResults\":2}\n",
-                                   send_quote(at, arena_str_take(at->arena, &jql)));
-    return request(at, next, STATE_SEARCH, "POST", is_cloud(at, c) ? STR("search/jql") : STR("search"), body);
+    struct str body =
+        arena_printf(at->arena, "{\"fields\":[\"status\"],\"jql\":%s,\"maxResults\":2}\n",
+                     send_quote(at, arena_str_take(at->arena, &jql)));
+    return request(at, next, STATE_SEARCH, "POST",
+                   is_cloud(at, c) ? STR("search/jql") : STR("search"), body);
 }
 
 /* ---- reading answers ---- */
@@ -201,8 +216,11 @@ static bool read_issue(struct json_reader *r, void *into)
 {
     struct issue *issue = into;
     const struct json_member category[] = { { "key", .text = &issue->category }, { 0 } };
-    const struct json_member status[] = { { "statusCategory", .inner = category, .how = MEMBERS_OR_NULL }, { 0 } };
-    const struct json_member of_fields[] = { { "status", .inner = status, .how = MEMBERS_LENIENT }, { 0 } };
+    const struct json_member status[] = {
+        { "statusCategory", .inner = category, .how = MEMBERS_OR_NULL }, { 0 }
+    };
+    const struct json_member of_fields[] = { { "status", .inner = status, .how = MEMBERS_LENIENT },
+                                             { 0 } };
     const struct json_member members[] = { { "key", .text = &issue->key },
                                            { "fields", .inner = of_fields, .how = MEMBERS_LENIENT },
                                            { 0 } };
@@ -213,7 +231,9 @@ static bool read_transition(struct json_reader *r, void *into)
 {
     struct memory *m = into;
     struct str id = STR_EMPTY, name = STR_EMPTY;
-    const struct json_member members[] = { { "id", .text = &id }, { "name", .text = &name }, { 0 } };
+    const struct json_member members[] = { { "id", .text = &id },
+                                           { "name", .text = &name },
+                                           { 0 } };
     bool ok = members_read(r, members, MEMBERS_ANY_CASE);
     if (m->transition_id.n == 0 && str_eq(name, m->transition))
         m->transition_id = id;
@@ -241,7 +261,8 @@ static struct str json_named(struct send_attempt *at, const char *key, struct st
     return arena_printf(at->arena, "{\"%s\":%s}", key, send_quote(at, s));
 }
 
-static struct str json_labels(struct send_attempt *at, const struct jira_config *c, struct send_render *r)
+static struct str json_labels(struct send_attempt *at, const struct jira_config *c,
+                              struct send_render *r)
 {
     struct str *v = arena_alloc_array(at->arena, c->labels.n + 1, sizeof *v);
     for (size_t i = 0; i < c->labels.n; i++)
@@ -285,8 +306,8 @@ static bool compact(struct send_attempt *at, struct str s, struct str *out)
 }
 
 /* Version 3 of the API wants a document instead of a text. */
-static void put_description(struct send_attempt *at, const struct jira_config *c, struct send_render *r,
-                            struct members *m)
+static void put_description(struct send_attempt *at, const struct jira_config *c,
+                            struct send_render *r, struct members *m)
 {
     struct str text = send_field(r, c->description.template, "description template"), json;
     struct str api = str_sub(c->api_url, 0, str_find_byte(c->api_url, '?'));
@@ -305,9 +326,11 @@ static void put_description(struct send_attempt *at, const struct jira_config *c
 }
 
 /* Configured fields: last, over the standard ones; their names are no templates. */
-static void put_fields(struct send_attempt *at, const struct jira_config *c, struct send_render *r, struct members *m)
+static void put_fields(struct send_attempt *at, const struct jira_config *c, struct send_render *r,
+                       struct members *m)
 {
-    for (size_t i = 0; !r->failed && c->fields && c->fields->kind == YAML_MAPPING && i < c->fields->n; i++) {
+    for (size_t i = 0;
+         !r->failed && c->fields && c->fields->kind == YAML_MAPPING && i < c->fields->n; i++) {
         struct err err = { 0 };
         const struct yaml_node *key = c->fields->pairs[i].key;
         if (key->kind == YAML_NULL || key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING)
@@ -324,10 +347,13 @@ static struct str build_issue(struct send_attempt *at, const struct jira_config 
 {
     struct memory *mem = at->memory;
     struct send_render *r = &mem->render;
-    struct members m = { arena_alloc_array(at->arena, 8 + (c->fields ? c->fields->n : 0), sizeof *m.v), 0 };
+    struct members m = {
+        arena_alloc_array(at->arena, 8 + (c->fields ? c->fields->n : 0), sizeof *m.v), 0
+    };
     if (!update || c->summary.enable_update != TRISTATE_FALSE) {
         struct str summary = send_field(r, c->summary.template, "summary template");
-        put(&m, STR("summary"), str_c(send_quote(at, send_cut_runes(at, summary, SUMMARY_RUNES_MAX, "summary"))));
+        put(&m, STR("summary"),
+            str_c(send_quote(at, send_cut_runes(at, summary, SUMMARY_RUNES_MAX, "summary"))));
     }
     put(&m, STR("project"), json_named(at, "key", mem->project));
     struct str type = send_field(r, c->issue_type, "issue_type template");
@@ -353,12 +379,14 @@ static struct str build_issue(struct send_attempt *at, const struct jira_config 
 
 /* ---- steps ---- */
 
-static enum send_verdict searched(struct send_attempt *at, const struct jira_config *c, const struct send_response *res,
-                                  struct send_request *next, struct send_error *why)
+static enum send_verdict searched(struct send_attempt *at, const struct jira_config *c,
+                                  const struct send_response *res, struct send_request *next,
+                                  struct send_error *why)
 {
     struct memory *m = at->memory;
     struct err err = { 0 };
-    const struct json_member members[] = { { "issues", .each = read_issue, .into = &m->issue }, { 0 } };
+    const struct json_member members[] = { { "issues", .each = read_issue, .into = &m->issue },
+                                           { 0 } };
     if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to look up existing issues: %s", err.text);
     bool found = m->issue.key.n > 0;
@@ -382,18 +410,20 @@ static struct str wanted_transition(struct send_attempt *at, const struct jira_c
     return done ? c->reopen_transition : c->resolve_transition;
 }
 
-static enum send_verdict listed(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                                struct send_error *why)
+static enum send_verdict listed(struct send_attempt *at, const struct send_response *res,
+                                struct send_request *next, struct send_error *why)
 {
     struct memory *m = at->memory;
     struct err err = { 0 };
-    const struct json_member members[] = { { "transitions", .each = read_transition, .into = m }, { 0 } };
+    const struct json_member members[] = { { "transitions", .each = read_transition, .into = m },
+                                           { 0 } };
     if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
     if (m->transition_id.n == 0)
-        return send_fail(why, SEND_REASON_OTHER, "can't find transition %.*s for issue %.*s", STR_ARG(m->transition),
-                         STR_ARG(m->issue.key));
-    struct str body = arena_printf(at->arena, "{\"transition\":%s}\n", json_named(at, "id", m->transition_id).p);
+        return send_fail(why, SEND_REASON_OTHER, "can't find transition %.*s for issue %.*s",
+                         STR_ARG(m->transition), STR_ARG(m->issue.key));
+    struct str body =
+        arena_printf(at->arena, "{\"transition\":%s}\n", json_named(at, "id", m->transition_id).p);
     return request(at, next, STATE_MOVE, "POST", issue_path(at, "/transitions"), body);
 }
 
@@ -409,8 +439,8 @@ static void explain(struct send_attempt *at, struct send_error *why)
         err_wrap(&why->err, "failed to PUT request to \"issue/%.*s\"", STR_ARG(m->issue.key));
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct jira_config *c = at->config;
     struct memory *m = at->memory;
@@ -426,12 +456,14 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (at->state == STATE_TRANSITIONS)
         return listed(at, res, next, why);
     if (at->state == STATE_UPDATE && (m->transition = wanted_transition(at, c)).n > 0)
-        return request(at, next, STATE_TRANSITIONS, "GET", issue_path(at, "/transitions"), STR_EMPTY);
+        return request(at, next, STATE_TRANSITIONS, "GET", issue_path(at, "/transitions"),
+                       STR_EMPTY);
     return SEND_DONE;
 }
 
 const struct receiver_row jira_row = {
-    .bind = RECEIVER_TYPE("jira.plain", struct jira_config, fields, .title = "jira_configs", .check = check),
+    .bind = RECEIVER_TYPE("jira.plain", struct jira_config, fields, .title = "jira_configs",
+                          .check = check),
     .name = "jira",
     .reads_success = true,
     .finish = finish,

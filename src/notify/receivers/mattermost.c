@@ -9,7 +9,8 @@ struct mattermost_field {
     enum tristate is_short;
 };
 struct mattermost_attachment {
-    struct str fallback, color, pretext, text, author_name, author_link, author_icon, title, title_link; /* (t) */
+    struct str fallback, color, pretext, text, author_name, author_link, author_icon, title,
+        title_link; /* (t) */
     struct mattermost_field *fields;
     size_t fields_count;
     struct str thumb_url, footer, footer_icon, image_url; /* (t) */
@@ -25,11 +26,12 @@ struct mattermost_config {
     struct receiver_common common;
     struct str webhook_url, webhook_url_file; /* secret */
     struct str channel, username, text;       /* (t) */
-    struct mattermost_attachment flat;        /* the attachment fields on the top level; its text is unused */
-    struct str icon_url, icon_emoji;          /* (t) */
+    struct mattermost_attachment
+        flat; /* the attachment fields on the top level; its text is unused */
+    struct str icon_url, icon_emoji; /* (t) */
     struct mattermost_attachment *attachments;
     size_t attachments_count;
-    struct str type;                          /* (t) */
+    struct str type;                            /* (t) */
     const struct mattermost_props *props;       /* NULL: none */
     const struct mattermost_priority *priority; /* NULL: none */
 };
@@ -46,7 +48,8 @@ static const struct bind field_fields[] = {
 static const struct bind_type field_bind =
     BIND_TYPE("mattermost.plain", struct mattermost_field, field_fields, .title = "fields");
 
-#define ATTACHMENT(kind_, field_, ...) kind_(struct mattermost_attachment, field_, #field_, __VA_ARGS__)
+#define ATTACHMENT(kind_, field_, ...)                                                             \
+    kind_(struct mattermost_attachment, field_, #field_, __VA_ARGS__)
 static const struct bind attachment_fields[] = {
     ATTACHMENT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true),
     ATTACHMENT(BIND_STR, color, "Colour of the bar.", .templated = true),
@@ -64,24 +67,27 @@ static const struct bind attachment_fields[] = {
     ATTACHMENT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
     ATTACHMENT(BIND_STR, image_url, "URL of an image.", .templated = true),
 };
-static const struct bind_type attachment_bind =
-    BIND_TYPE("mattermost.plain", struct mattermost_attachment, attachment_fields, .title = "attachments");
+static const struct bind_type attachment_bind = BIND_TYPE(
+    "mattermost.plain", struct mattermost_attachment, attachment_fields, .title = "attachments");
 
 static const struct bind props_fields[] = {
-    BIND_STR(struct mattermost_props, card, "card", "Markdown for the side bar.", .templated = true),
+    BIND_STR(struct mattermost_props, card, "card", "Markdown for the side bar.",
+             .templated = true),
 };
-static const struct bind_type props_bind =
-    BIND_TYPE("mattermost.MattermostProps", struct mattermost_props, props_fields, .title = "props");
+static const struct bind_type props_bind = BIND_TYPE(
+    "mattermost.MattermostProps", struct mattermost_props, props_fields, .title = "props");
 
 static const struct bind priority_fields[] = {
-    BIND_STR(struct mattermost_priority, priority, "priority", "standard, important or urgent.", .templated = true),
+    BIND_STR(struct mattermost_priority, priority, "priority", "standard, important or urgent.",
+             .templated = true),
     BIND_BOOL(struct mattermost_priority, requested_ack, "requested_ack",
               "Ask readers for a sign; not with standard."),
     BIND_BOOL(struct mattermost_priority, persistent_notifications, "persistent_notifications",
               "Repeat until read; urgent only."),
 };
 static const struct bind_type priority_bind =
-    BIND_TYPE("mattermost.MattermostPriority", struct mattermost_priority, priority_fields, .title = "priority");
+    BIND_TYPE("mattermost.MattermostPriority", struct mattermost_priority, priority_fields,
+              .title = "priority");
 
 #define ROW(kind_, field_, ...)  kind_(struct mattermost_config, field_, #field_, __VA_ARGS__)
 #define FLAT(kind_, field_, ...) kind_(struct mattermost_config, flat.field_, #field_, __VA_ARGS__)
@@ -92,7 +98,8 @@ static const struct bind fields[] = {
     ROW(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .inherit = true),
     ROW(BIND_STR, webhook_url_file, "File of the webhook's URL.", .inherit = true),
     ROW(BIND_STR, channel, "Channel.", .templated = true),
-    ROW(BIND_STR, username, "Name of the sender.", .templated = true, .fallback = TEMPLATE("username")),
+    ROW(BIND_STR, username, "Name of the sender.", .templated = true,
+        .fallback = TEMPLATE("username")),
     ROW(BIND_STR, text, "Text; of the message if there are attachments.", .templated = true,
         .fallback = TEMPLATE("text")),
     FLAT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
@@ -103,16 +110,18 @@ static const struct bind fields[] = {
     FLAT(BIND_STR, author_link, "Link of the author.", .templated = true),
     FLAT(BIND_STR, author_icon, "Picture of the author.", .templated = true),
     FLAT(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
-    FLAT(BIND_STR, title_link, "Link of the title.", .templated = true, .fallback = TEMPLATE("titlelink")),
-    FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind, .go_type = "[]*mattermost.MattermostField"),
+    FLAT(BIND_STR, title_link, "Link of the title.", .templated = true,
+         .fallback = TEMPLATE("titlelink")),
+    FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+         .go_type = "[]*mattermost.MattermostField"),
     FLAT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     FLAT(BIND_STR, footer, "Text below.", .templated = true),
     FLAT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
     FLAT(BIND_STR, image_url, "URL of an image.", .templated = true),
     ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true),
     ROW(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true),
-    ROW(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.", &attachment_bind,
-        .go_type = "[]*mattermost.MattermostAttachment"),
+    ROW(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.",
+        &attachment_bind, .go_type = "[]*mattermost.MattermostAttachment"),
     ROW(BIND_STR, type, "Type of the post.", .templated = true),
     ROW(BIND_POINTER, props, "Properties of the post.", &props_bind),
     ROW(BIND_POINTER, priority, "Priority of the post.", &priority_bind),
@@ -122,10 +131,12 @@ static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct mattermost_config *c = object;
     (void)b;
-    return receiver_pair(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file", err);
+    return receiver_pair(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                         err);
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct mattermost_config *c = config;
     (void)a;
@@ -133,7 +144,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     receiver_inherit_pair(&c->webhook_url, &c->webhook_url_file, global->mattermost_webhook_url,
                           global->mattermost_webhook_url_file);
     if (c->webhook_url.n == 0 && c->webhook_url_file.n == 0)
-        return err_set(err, ERR_INVALID, "missing webhook_url or webhook_url_file on mattermost_config");
+        return err_set(err, ERR_INVALID,
+                       "missing webhook_url or webhook_url_file on mattermost_config");
     return true;
 }
 
@@ -141,7 +153,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define TEXT_RUNES_MAX 16383
 
-static void write_fields(struct json_writer *into, const struct mattermost_attachment *a, struct send_render *r)
+static void write_fields(struct json_writer *into, const struct mattermost_attachment *a,
+                         struct send_render *r)
 {
     struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < a->fields_count; i++) {
@@ -156,8 +169,8 @@ static void write_fields(struct json_writer *into, const struct mattermost_attac
     jw_items(into, STR("fields"), w);
 }
 
-static void write_attachment(struct json_writer *w, const struct mattermost_attachment *a, struct str text,
-                             struct send_render *r)
+static void write_attachment(struct json_writer *w, const struct mattermost_attachment *a,
+                             struct str text, struct send_render *r)
 {
     jw_object(w);
     jw_optional(w, STR("fallback"), send_text(r, a->fallback));
@@ -177,7 +190,8 @@ static void write_attachment(struct json_writer *w, const struct mattermost_atta
     jw_object_end(w);
 }
 
-static void write_attachments(struct json_writer *w, const struct mattermost_config *c, struct send_render *r)
+static void write_attachments(struct json_writer *w, const struct mattermost_config *c,
+                              struct send_render *r)
 {
     jw_key_array(w, STR("attachments"));
     if (c->attachments_count == 0)
@@ -188,7 +202,8 @@ static void write_attachments(struct json_writer *w, const struct mattermost_con
 }
 
 /* Only urgent messages may persist, standard ones need no acknowledgement. */
-static void write_priority(struct json_writer *w, const struct mattermost_priority *p, struct send_render *r)
+static void write_priority(struct json_writer *w, const struct mattermost_priority *p,
+                           struct send_render *r)
 {
     struct str text = arena_lower(r->at->arena, send_text(r, p->priority));
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
@@ -207,7 +222,8 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     struct json_writer *w = send_object(at);
     struct str channel = send_keep_channel(at, send_text(r, c->channel));
     if (c->attachments_count > 0)
-        jw_optional(w, STR("text"), send_cut_runes(at, send_text(r, c->text), TEXT_RUNES_MAX, "text"));
+        jw_optional(w, STR("text"),
+                    send_cut_runes(at, send_text(r, c->text), TEXT_RUNES_MAX, "text"));
     jw_optional(w, STR("channel"), channel);
     jw_optional(w, STR("username"), send_text(r, c->username));
     jw_optional(w, STR("icon_url"), send_text(r, c->icon_url));
@@ -224,8 +240,8 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct mattermost_config *c = at->config;
     const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
@@ -236,7 +252,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 }
 
 const struct receiver_row mattermost_row = {
-    .bind = RECEIVER_TYPE("mattermost.plain", struct mattermost_config, fields, .title = "mattermost_configs", .check = check),
+    .bind = RECEIVER_TYPE("mattermost.plain", struct mattermost_config, fields,
+                          .title = "mattermost_configs", .check = check),
     .name = "mattermost",
     .finish = finish,
     .step = step,

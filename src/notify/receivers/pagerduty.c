@@ -1,8 +1,8 @@
 /* PagerDuty: one event, by the Events API v2, or v1 where a service key is configured. */
 #include "base/log.h"
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "json/reader.h"
 
 #include <stdlib.h>
 
@@ -19,7 +19,7 @@ struct pagerduty_config {
     struct str service_key, service_key_file, routing_key, routing_key_file; /* secrets (t) */
     struct str url;
     struct str client, client_url, description; /* (t) */
-    const struct yaml_node *details; /* (t); with the four defaults, sorted by key */
+    const struct yaml_node *details;            /* (t); with the four defaults, sorted by key */
     struct pagerduty_image *images;
     size_t images_count;
     struct pagerduty_link *links;
@@ -34,7 +34,8 @@ struct pagerduty_config {
 
 static int detail_cmp(const void *a, const void *b)
 {
-    return str_cmp(((const struct yaml_pair *)a)->key->text, ((const struct yaml_pair *)b)->key->text);
+    return str_cmp(((const struct yaml_pair *)a)->key->text,
+                   ((const struct yaml_pair *)b)->key->text);
 }
 
 static const struct yaml_node *text_node(struct arena *a, struct str text)
@@ -58,7 +59,8 @@ static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_
         memcpy(v, given->pairs, n * sizeof *v);
     for (size_t i = 0; i < ARRAY_LEN(defaults); i++)
         if (!yaml_get(given, defaults[i].key))
-            v[n++] = (struct yaml_pair){ .key = text_node(a, defaults[i].key), .value = text_node(a, defaults[i].value) };
+            v[n++] = (struct yaml_pair){ .key = text_node(a, defaults[i].key),
+                                         .value = text_node(a, defaults[i].value) };
     qsort(v, n, sizeof *v, detail_cmp);
     struct yaml_node *all = ARENA_NEW(a, struct yaml_node);
     *all = (struct yaml_node){ .kind = YAML_MAPPING, .n = n, .pairs = v };
@@ -69,7 +71,8 @@ static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_
 
 static const struct bind image_fields[] = {
     BIND_STR(struct pagerduty_image, src, "src", "URL of the image.", .templated = true),
-    BIND_STR(struct pagerduty_image, alt, "alt", "Text for those who do not see it.", .templated = true),
+    BIND_STR(struct pagerduty_image, alt, "alt", "Text for those who do not see it.",
+             .templated = true),
     BIND_STR(struct pagerduty_image, href, "href", "Link of the image.", .templated = true),
 };
 static const struct bind_type image_bind =
@@ -87,18 +90,22 @@ static const struct bind_type link_bind =
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct pagerduty_config, "true"),
     RECEIVER_HTTP_CONFIG(struct pagerduty_config),
-    BIND_SECRET(struct pagerduty_config, service_key, "service_key", "Key of a v1 integration.", .templated = true),
+    BIND_SECRET(struct pagerduty_config, service_key, "service_key", "Key of a v1 integration.",
+                .templated = true),
     BIND_STR(struct pagerduty_config, service_key_file, "service_key_file", "File of the v1 key."),
-    BIND_SECRET(struct pagerduty_config, routing_key, "routing_key", "Key of a v2 integration.", .templated = true),
+    BIND_SECRET(struct pagerduty_config, routing_key, "routing_key", "Key of a v2 integration.",
+                .templated = true),
     BIND_STR(struct pagerduty_config, routing_key_file, "routing_key_file", "File of the v2 key."),
-    BIND_SCALAR(struct pagerduty_config, url, "url", "API of PagerDuty.", &http_url_scalar, .inherit = true),
+    BIND_SCALAR(struct pagerduty_config, url, "url", "API of PagerDuty.", &http_url_scalar,
+                .inherit = true),
     BIND_STR(struct pagerduty_config, client, "client", "Name of the sender.", .templated = true,
              .fallback = TEMPLATE("client")),
-    BIND_STR(struct pagerduty_config, client_url, "client_url", "Backlink to the sender.", .templated = true,
-             .fallback = TEMPLATE("clientURL")),
-    BIND_STR(struct pagerduty_config, description, "description", "What the incident is about.", .templated = true,
-             .fallback = "{{ template \"pagerduty.default.description\" .}}"),
-    BIND_TREE(struct pagerduty_config, details, "details", "Key and value pairs with further detail.", .templated = true,
+    BIND_STR(struct pagerduty_config, client_url, "client_url", "Backlink to the sender.",
+             .templated = true, .fallback = TEMPLATE("clientURL")),
+    BIND_STR(struct pagerduty_config, description, "description", "What the incident is about.",
+             .templated = true, .fallback = "{{ template \"pagerduty.default.description\" .}}"),
+    BIND_TREE(struct pagerduty_config, details, "details",
+              "Key and value pairs with further detail.", .templated = true,
               .go_type = "map[string]interface {}"),
     BIND_LIST(struct pagerduty_config, images, "images", "Images to attach.", &image_bind,
               .go_type = "[]pagerduty.PagerdutyImage"),
@@ -106,11 +113,13 @@ static const struct bind fields[] = {
               .go_type = "[]pagerduty.PagerdutyLink"),
     BIND_STR(struct pagerduty_config, source, "source", "Where it happened; `client` if absent.",
              .templated = true),
-    BIND_STR(struct pagerduty_config, severity, "severity", "Severity; `error` if absent.", .templated = true),
+    BIND_STR(struct pagerduty_config, severity, "severity", "Severity; `error` if absent.",
+             .templated = true),
     BIND_STR(struct pagerduty_config, class_, "class", "Class of the event.", .templated = true),
     BIND_STR(struct pagerduty_config, component, "component", "Affected part.", .templated = true),
     BIND_STR(struct pagerduty_config, group, "group", "Group of sources.", .templated = true),
-    BIND_GO_NS(struct pagerduty_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.", .always = true),
+    BIND_GO_NS(struct pagerduty_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
+               .always = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -118,7 +127,8 @@ static bool check(struct binding *b, void *object, struct err *err)
     struct pagerduty_config *c = object;
     if (c->routing_key.n + c->service_key.n + c->routing_key_file.n + c->service_key_file.n == 0)
         return err_set(err, ERR_INVALID, "missing service or routing key in PagerDuty config");
-    if (!receiver_pair(c->routing_key, "routing_key", c->routing_key_file, "routing_key_file", err) ||
+    if (!receiver_pair(c->routing_key, "routing_key", c->routing_key_file, "routing_key_file",
+                       err) ||
         !receiver_pair(c->service_key, "service_key", c->service_key_file, "service_key_file", err))
         return false;
     if (c->source.n == 0)
@@ -127,7 +137,8 @@ static bool check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct pagerduty_config *c = config;
     (void)a;
@@ -141,7 +152,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 #define BODY_BYTES_MAX    512000
 #define V1_URL            "https://events.pagerduty.com/generic/2010-04-15/create_event.json"
 #define DETAILS_REMOVED                                                                            \
-    "{\"error\":\"Custom details have been removed because the original event exceeds the maximum size of 512KB\"}"
+    "{\"error\":\"Custom details have been removed because the original event exceeds the "        \
+    "maximum size of 512KB\"}"
 
 static bool is_v1(const struct pagerduty_config *c)
 {
@@ -157,7 +169,8 @@ struct event {
     size_t details_at; /* in the body */
 };
 
-static bool render_details(struct send_attempt *at, const struct pagerduty_config *c, struct event *e, struct err *err)
+static bool render_details(struct send_attempt *at, const struct pagerduty_config *c,
+                           struct event *e, struct err *err)
 {
     struct json_writer *w = send_json(at);
     bool ok = true;
@@ -182,8 +195,8 @@ static struct str without_details(struct send_attempt *at, const struct event *e
 {
     const struct str parts[] = { str_sub(body, 0, e->details_at), STR(DETAILS_REMOVED),
                                  str_from(body, e->details_at + e->details.n) };
-    log_warn("Truncated Details", LOG_CSTR("integration", at->row->name), LOG_STR("group_key", at->n->group_key),
-             LOG_INT("original_size", body.n));
+    log_warn("Truncated Details", LOG_CSTR("integration", at->row->name),
+             LOG_STR("group_key", at->n->group_key), LOG_INT("original_size", body.n));
     return arena_concat(at->arena, parts, ARRAY_LEN(parts));
 }
 
@@ -191,7 +204,8 @@ static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, 
 {
     struct send_render *r = &e->render;
     struct json_writer *w = e->w;
-    struct str description = send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
+    struct str description =
+        send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
     e->key = send_text(r, e->key);
     jw_kv(w, STR("service_key"), e->key);
     jw_kv(w, STR("incident_key"), send_group_id(at));
@@ -208,7 +222,8 @@ static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, 
 }
 
 /* Those whose URL is empty are left out. */
-static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *c, struct send_render *r)
+static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *c,
+                                   struct send_render *r)
 {
     struct json_writer *images = send_json(r->at), *links = send_json(r->at);
     for (size_t i = 0; i < c->images_count; i++) {
@@ -244,7 +259,8 @@ static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, 
     jw_kv(w, STR("dedup_key"), send_group_id(at));
     jw_kv(w, STR("event_action"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
     jw_key_object(w, STR("payload"));
-    jw_kv(w, STR("summary"), send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
+    jw_kv(w, STR("summary"),
+          send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
     jw_kv(w, STR("source"), send_text(r, c->source));
     jw_kv(w, STR("severity"), send_text(r, c->severity.n > 0 ? c->severity : STR("error")));
     jw_optional(w, STR("class"), send_text(r, c->class_));
@@ -275,10 +291,13 @@ static struct str error_detail(struct send_attempt *at, const struct send_respon
     struct str message = STR_EMPTY, detail = STR_EMPTY;
     struct buf errors = { 0 };
     const struct json_member members[] = { { "message", .text = &message },
-                                           { "errors", .each = read_error, .into = &errors, .how = MEMBERS_OR_NULL },
+                                           { "errors", .each = read_error, .into = &errors,
+                                             .how = MEMBERS_OR_NULL },
                                            { 0 } };
-    if (res->status == 400 && members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &(struct err){ 0 }))
-        detail = arena_printf(at->arena, "%.*s: %.*s", STR_ARG(message), STR_ARG(buf_view(&errors)));
+    if (res->status == 400 &&
+        members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &(struct err){ 0 }))
+        detail =
+            arena_printf(at->arena, "%.*s: %.*s", STR_ARG(message), STR_ARG(buf_view(&errors)));
     buf_deinit(&errors);
     return detail;
 }
@@ -289,7 +308,8 @@ static enum send_verdict judge(struct send_attempt *at, const struct pagerduty_c
     enum send_verdict verdict;
     if (!res->arrived) {
         verdict = send_no_answer(res, why, "pagerduty", c->timeout_ns);
-        err_wrap(&why->err, is_v1(c) ? "failed to post message to PagerDuty v1" : "failed to post message to PagerDuty");
+        err_wrap(&why->err, is_v1(c) ? "failed to post message to PagerDuty v1"
+                                     : "failed to post message to PagerDuty");
         return verdict;
     }
     verdict = send_check_status(res, is_v1(c) ? 403 : 429, error_detail(at, res), why);
@@ -298,8 +318,8 @@ static enum send_verdict judge(struct send_attempt *at, const struct pagerduty_c
     return verdict;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct pagerduty_config *c = at->config;
     bool v1 = is_v1(c);
@@ -311,24 +331,28 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (!render_details(at, c, &e, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
     const char *sort = v1 ? "service" : "routing";
-    if (e.key.n == 0 && !send_read_file(at, v1 ? c->service_key_file : c->routing_key_file, true, &e.key, &err))
-        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", sort, err.text);
+    if (e.key.n == 0 &&
+        !send_read_file(at, v1 ? c->service_key_file : c->routing_key_file, true, &e.key, &err))
+        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", sort,
+                         err.text);
     e.w = send_object(at);
     (v1 ? write_v1 : write_v2)(at, c, &e);
     struct str body = send_object_end(at, e.w);
     if (e.render.failed)
-        return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s", v1 ? 1 : 2,
-                         e.render.err.text);
+        return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s",
+                         v1 ? 1 : 2, e.render.err.text);
     if (e.key.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", sort);
-    send_post_json(at, next, v1 ? STR(V1_URL) : c->url, body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
+    send_post_json(at, next, v1 ? STR(V1_URL) : c->url,
+                   body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
     next->secrets[0] = e.key;
     next->timeout_ms = c->timeout_ns / 1000000;
     return SEND_REQUEST;
 }
 
 const struct receiver_row pagerduty_row = {
-    .bind = RECEIVER_TYPE("pagerduty.plain", struct pagerduty_config, fields, .title = "pagerduty_configs", .check = check),
+    .bind = RECEIVER_TYPE("pagerduty.plain", struct pagerduty_config, fields,
+                          .title = "pagerduty_configs", .check = check),
     .name = "pagerduty",
     .finish = finish,
     .step = step,

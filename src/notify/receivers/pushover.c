@@ -7,7 +7,7 @@
 
 struct pushover_config {
     struct receiver_common common;
-    struct str user_key, user_key_file, token, token_file; /* secrets (t) */
+    struct str user_key, user_key_file, token, token_file;              /* secrets (t) */
     struct str title, message, url, url_title, device, sound, priority; /* (t) */
     int64_t retry_ns, expire_ns, ttl_ns;
     bool html, monospace;
@@ -18,25 +18,31 @@ struct pushover_config {
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct pushover_config, "true"),
     RECEIVER_HTTP_CONFIG(struct pushover_config),
-    BIND_SECRET(struct pushover_config, user_key, "user_key", "Key of the user or group.", .templated = true),
+    BIND_SECRET(struct pushover_config, user_key, "user_key", "Key of the user or group.",
+                .templated = true),
     BIND_STR(struct pushover_config, user_key_file, "user_key_file", "File of the user key."),
-    BIND_SECRET(struct pushover_config, token, "token", "Token of the application.", .templated = true),
+    BIND_SECRET(struct pushover_config, token, "token", "Token of the application.",
+                .templated = true),
     BIND_STR(struct pushover_config, token_file, "token_file", "File of the token."),
-    BIND_STR(struct pushover_config, title, "title", "Title.", .templated = true, .fallback = TEMPLATE("title")),
+    BIND_STR(struct pushover_config, title, "title", "Title.", .templated = true,
+             .fallback = TEMPLATE("title")),
     BIND_STR(struct pushover_config, message, "message", "Text.", .templated = true,
              .fallback = TEMPLATE("message")),
-    BIND_STR(struct pushover_config, url, "url", "Link.", .templated = true, .fallback = TEMPLATE("url")),
-    BIND_STR(struct pushover_config, url_title, "url_title", "Text of the link.", .templated = true),
+    BIND_STR(struct pushover_config, url, "url", "Link.", .templated = true,
+             .fallback = TEMPLATE("url")),
+    BIND_STR(struct pushover_config, url_title, "url_title", "Text of the link.",
+             .templated = true),
     BIND_STR(struct pushover_config, device, "device", "Device to send to.", .templated = true),
     BIND_STR(struct pushover_config, sound, "sound", "Sound to play.", .templated = true),
     BIND_STR(struct pushover_config, priority, "priority", "Priority, -2 to 2.", .templated = true,
              .fallback = "{{ if eq .Status \"firing\" }}2{{ else }}0{{ end }}"),
-    BIND_SCALAR(struct pushover_config, retry_ns, "retry", "How often an emergency is repeated to the user.",
-                &go_duration_scalar, .go_type = "pushover.duration", .fallback = "1m"),
-    BIND_SCALAR(struct pushover_config, expire_ns, "expire", "How long it is repeated.", &go_duration_scalar,
-                .go_type = "pushover.duration", .fallback = "1h"),
-    BIND_SCALAR(struct pushover_config, ttl_ns, "ttl", "When the message vanishes; 0: never.", &go_duration_scalar,
-                .go_type = "pushover.duration"),
+    BIND_SCALAR(struct pushover_config, retry_ns, "retry",
+                "How often an emergency is repeated to the user.", &go_duration_scalar,
+                .go_type = "pushover.duration", .fallback = "1m"),
+    BIND_SCALAR(struct pushover_config, expire_ns, "expire", "How long it is repeated.",
+                &go_duration_scalar, .go_type = "pushover.duration", .fallback = "1h"),
+    BIND_SCALAR(struct pushover_config, ttl_ns, "ttl", "When the message vanishes; 0: never.",
+                &go_duration_scalar, .go_type = "pushover.duration"),
     BIND_BOOL(struct pushover_config, html, "html", "The message is HTML."),
     BIND_BOOL(struct pushover_config, monospace, "monospace", "Monospaced text."),
 };
@@ -67,7 +73,8 @@ static void add_seconds(struct buf *query, const char *name, int64_t ns)
 }
 
 /* Rendered in upstream's order; written by name, as Go's url.Values are. */
-static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user, struct str token)
+static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user,
+                            struct str token)
 {
     struct str title = send_cut_runes(r->at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
     struct str message = c->html ? send_html(r, c->message) : send_text(r, c->message);
@@ -80,7 +87,8 @@ static struct str build_url(struct send_render *r, const struct pushover_config 
     add_seconds(&b, "expire", c->expire_ns);
     if (c->html)
         http_form_add(&b, "html", STR("1"));
-    http_form_add(&b, "message", message.n > 0 ? message : STR("(no details)")); /* Pushover rejects empty ones */
+    http_form_add(&b, "message",
+                  message.n > 0 ? message : STR("(no details)")); /* Pushover rejects empty ones */
     if (c->monospace)
         http_form_add(&b, "monospace", STR("1"));
     http_form_add(&b, "priority", priority);
@@ -96,8 +104,8 @@ static struct str build_url(struct send_render *r, const struct pushover_config 
     return arena_str_take(r->at->arena, &b);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct pushover_config *c = at->config;
     if (res)
@@ -112,14 +120,16 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct str url = build_url(&r, c, user, send_text(&r, token));
     if (r.failed)
         return send_template_failed(why, &r, "");
-    *next =
-        (struct send_request){ .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true };
+    *next = (struct send_request){
+        .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true
+    };
     send_header(next, STR("Content-Type"), STR("text/plain"));
     return SEND_REQUEST;
 }
 
 const struct receiver_row pushover_row = {
-    .bind = RECEIVER_TYPE("pushover.plain", struct pushover_config, fields, .title = "pushover_configs", .check = check),
+    .bind = RECEIVER_TYPE("pushover.plain", struct pushover_config, fields,
+                          .title = "pushover_configs", .check = check),
     .name = "pushover",
     .finish = receiver_finish_http,
     .step = step,

@@ -16,10 +16,10 @@ struct slack_confirmation {
 };
 struct slack_action {
     struct str type, text, url, style, name, value; /* (t) */
-    struct slack_confirmation *confirm;       /* NULL: none */
+    struct slack_confirmation *confirm;             /* NULL: none */
 };
 struct slack_config {
-    struct receiver_common common; /* with an app token: http_config->authorization is Bearer */
+    struct receiver_common common;    /* with an app token: http_config->authorization is Bearer */
     struct str api_url, api_url_file; /* secret; finished: where to post */
     struct str app_token, app_token_file, app_url;
     struct str channel, username, color, title, title_link, pretext, text, message_text; /* (t) */
@@ -43,7 +43,8 @@ static const struct bind field_fields[] = {
              .required = "missing title in Slack field configuration"),
     BIND_STR(struct slack_field, value, "value", "Value.", .templated = true,
              .required = "missing value in Slack field configuration"),
-    BIND_TRISTATE(struct slack_field, is_short, "short", "Side by side with others; short_fields if absent."),
+    BIND_TRISTATE(struct slack_field, is_short, "short",
+                  "Side by side with others; short_fields if absent."),
 };
 static const struct bind_type field_bind =
     BIND_TYPE("config.plain", struct slack_field, field_fields, .title = "fields");
@@ -51,10 +52,12 @@ static const struct bind_type field_bind =
 static const struct bind confirm_fields[] = {
     BIND_STR(struct slack_confirmation, text, "text", "Question.", .templated = true,
              .required = "missing text in Slack confirmation configuration"),
-    BIND_STR(struct slack_confirmation, title, "title", "Title of the dialogue.", .templated = true),
-    BIND_STR(struct slack_confirmation, ok_text, "ok_text", "Text of the button that goes on.", .templated = true),
-    BIND_STR(struct slack_confirmation, dismiss_text, "dismiss_text", "Text of the button that does not.",
+    BIND_STR(struct slack_confirmation, title, "title", "Title of the dialogue.",
              .templated = true),
+    BIND_STR(struct slack_confirmation, ok_text, "ok_text", "Text of the button that goes on.",
+             .templated = true),
+    BIND_STR(struct slack_confirmation, dismiss_text, "dismiss_text",
+             "Text of the button that does not.", .templated = true),
 };
 static const struct bind_type confirm_bind =
     BIND_TYPE("config.plain", struct slack_confirmation, confirm_fields, .title = "confirm");
@@ -68,7 +71,8 @@ static const struct bind action_fields[] = {
     BIND_STR(struct slack_action, style, "style", "primary, danger or default.", .templated = true),
     BIND_STR(struct slack_action, name, "name", "Name of a message button.", .templated = true),
     BIND_STR(struct slack_action, value, "value", "Value of a message button.", .templated = true),
-    BIND_POINTER(struct slack_action, confirm, "confirm", "Question before the action.", &confirm_bind),
+    BIND_POINTER(struct slack_action, confirm, "confirm", "Question before the action.",
+                 &confirm_bind),
 };
 
 static bool action_check(struct binding *b, void *object, struct err *err)
@@ -84,8 +88,8 @@ static bool action_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static const struct bind_type action_bind =
-    BIND_TYPE("config.plain", struct slack_action, action_fields, .title = "actions", .check = action_check);
+static const struct bind_type action_bind = BIND_TYPE(
+    "config.plain", struct slack_action, action_fields, .title = "actions", .check = action_check);
 
 #define ROW(kind_, field_, ...) kind_(struct slack_config, field_, #field_, __VA_ARGS__)
 
@@ -96,16 +100,21 @@ static const struct bind fields[] = {
     ROW(BIND_STR, api_url_file, "File of the webhook's URL.", .inherit = true),
     ROW(BIND_SECRET, app_token, "Token of a Slack app.", .inherit = true),
     ROW(BIND_STR, app_token_file, "File of the app's token.", .inherit = true),
-    ROW(BIND_SCALAR, app_url, "Where messages with an app token go.", &http_url_scalar, .inherit = true),
+    ROW(BIND_SCALAR, app_url, "Where messages with an app token go.", &http_url_scalar,
+        .inherit = true),
     ROW(BIND_STR, channel, "Channel or user.", .templated = true),
-    ROW(BIND_STR, username, "Name of the sender.", .templated = true, .fallback = TEMPLATE("username")),
+    ROW(BIND_STR, username, "Name of the sender.", .templated = true,
+        .fallback = TEMPLATE("username")),
     ROW(BIND_STR, color, "Colour of the bar.", .templated = true, .fallback = TEMPLATE("color")),
     ROW(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
-    ROW(BIND_STR, title_link, "Link of the title.", .templated = true, .fallback = TEMPLATE("titlelink")),
-    ROW(BIND_STR, pretext, "Text above the attachment.", .templated = true, .fallback = TEMPLATE("pretext")),
+    ROW(BIND_STR, title_link, "Link of the title.", .templated = true,
+        .fallback = TEMPLATE("titlelink")),
+    ROW(BIND_STR, pretext, "Text above the attachment.", .templated = true,
+        .fallback = TEMPLATE("pretext")),
     ROW(BIND_STR, text, "Text of the attachment.", .templated = true, .fallback = TEMPLATE("text")),
     ROW(BIND_STR, message_text, "Text of the message itself.", .templated = true),
-    ROW(BIND_LIST, fields, "Table of titles and values.", &field_bind, .go_type = "[]*config.SlackField"),
+    ROW(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+        .go_type = "[]*config.SlackField"),
     ROW(BIND_BOOL, short_fields, "Fields side by side.", .always = true),
     ROW(BIND_STR, footer, "Text below.", .templated = true, .fallback = TEMPLATE("footer")),
     ROW(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
@@ -114,15 +123,17 @@ static const struct bind fields[] = {
         .fallback = TEMPLATE("callbackid")),
     ROW(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true,
         .fallback = TEMPLATE("iconemoji")),
-    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true, .fallback = TEMPLATE("iconurl")),
+    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
+        .fallback = TEMPLATE("iconurl")),
     ROW(BIND_STR, image_url, "URL of an image.", .templated = true),
     ROW(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     ROW(BIND_BOOL, link_names, "Turn names into links.", .always = true),
     ROW(BIND_STRS, mrkdwn_in, "Parts that are formatted: fallback, pretext, text."),
     ROW(BIND_LIST, actions, "Buttons.", &action_bind, .go_type = "[]*config.SlackAction"),
-    ROW(BIND_BOOL, update_message, "Change the message instead of sending another; needs a bot token.",
-        .always = true),
-    BIND_GO_NS(struct slack_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.", .always = true),
+    ROW(BIND_BOOL, update_message,
+        "Change the message instead of sending another; needs a bot token.", .always = true),
+    BIND_GO_NS(struct slack_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
+               .always = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -132,14 +143,18 @@ static bool check(struct binding *b, void *object, struct err *err)
     if (!receiver_pair(c->api_url, "api_url", c->api_url_file, "api_url_file", err) ||
         !receiver_pair(c->app_token, "app_token", c->app_token_file, "app_token_file", err))
         return false;
-    if (str_eq(c->api_url, STR(BIND_SECRET_TEXT))) /* off a status page, where the URL that goes with a token is hidden, too */
+    if (str_eq(
+            c->api_url,
+            STR(BIND_SECRET_TEXT))) /* off a status page, where the URL that goes with a token is hidden, too */
         return true;
     if ((c->api_url.n || c->api_url_file.n) && (c->app_token.n || c->app_token_file.n))
-        return err_set(err, ERR_INVALID,
-                       "at most one of api_url/api_url_file & app_token/app_token_file must be configured");
+        return err_set(
+            err, ERR_INVALID,
+            "at most one of api_url/api_url_file & app_token/app_token_file must be configured");
     if (c->update_message && !str_eq(c->api_url, STR(POST_MESSAGE)))
         return err_set(err, ERR_INVALID,
-                       "update_message can only be used with bot tokens. api_url must be set to " POST_MESSAGE);
+                       "update_message can only be used with bot tokens. api_url must be set "
+                       "to " POST_MESSAGE);
     return true;
 }
 
@@ -148,22 +163,28 @@ static bool use_token(struct slack_config *c, struct arena *a, struct err *err)
 {
     const struct http_authorization *given = c->common.http_config->authorization;
     /* The same token in both places is what a status page shows of this. */
-    if (given && !(str_eq(given->credentials, c->app_token) && str_eq(given->credentials_file, c->app_token_file)))
-        return err_set(err, ERR_INVALID, "http authorization can't be set when using Slack App tokens");
+    if (given && !(str_eq(given->credentials, c->app_token) &&
+                   str_eq(given->credentials_file, c->app_token_file)))
+        return err_set(err, ERR_INVALID,
+                       "http authorization can't be set when using Slack App tokens");
     struct http_authorization *auth = ARENA_NEW(a, struct http_authorization);
-    *auth = (struct http_authorization){ STR("Bearer"), c->app_token, c->app_token_file, STR_EMPTY };
+    *auth =
+        (struct http_authorization){ STR("Bearer"), c->app_token, c->app_token_file, STR_EMPTY };
     c->common.http_config->authorization = auth;
     c->api_url = c->app_url;
     return true;
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct slack_config *c = config;
     const struct http_client_config *own = c->common.http_config;
-    if (!receiver_inherit_url(&c->app_url, global->slack_app_url, "no global Slack App URL set", err))
+    if (!receiver_inherit_url(&c->app_url, global->slack_app_url, "no global Slack App URL set",
+                              err))
         return false;
-    if (c->api_url.n == 0 && !(own && own->authorization)) /* also beside an api_url_file, as upstream */
+    if (c->api_url.n == 0 &&
+        !(own && own->authorization)) /* also beside an api_url_file, as upstream */
         receiver_inherit_pair(&c->app_token, &c->app_token_file, global->slack_app_token,
                               global->slack_app_token_file);
     if (!own) { /* a copy: the token goes into it */
@@ -172,9 +193,11 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     }
     if ((c->app_token.n || c->app_token_file.n) && !use_token(c, a, err))
         return false;
-    receiver_inherit_pair(&c->api_url, &c->api_url_file, global->slack_api_url, global->slack_api_url_file);
+    receiver_inherit_pair(&c->api_url, &c->api_url_file, global->slack_api_url,
+                          global->slack_api_url_file);
     if (c->api_url.n == 0 && c->api_url_file.n == 0)
-        return err_set(err, ERR_INVALID, "no Slack API URL nor App token set either inline or in a file");
+        return err_set(err, ERR_INVALID,
+                       "no Slack API URL nor App token set either inline or in a file");
     return true;
 }
 
@@ -184,7 +207,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 #define UPDATE_URL      "https://slack.com/api/chat.update"
 
 struct texts { /* rendered */
-    struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url, footer, color;
+    struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url,
+        footer, color;
     struct json_writer *fields, *actions;
     struct str channel, username, icon_emoji, icon_url, message_text;
 };
@@ -197,7 +221,8 @@ static struct json_writer *render_fields(struct send_render *r, const struct sla
         jw_object(w);
         jw_optional(w, STR("title"), send_text(r, f->title));
         jw_optional(w, STR("value"), send_text(r, f->value));
-        jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+        jw_kv_bool(w, STR("short"),
+                   f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
         jw_object_end(w);
     }
     return w;
@@ -254,7 +279,8 @@ static void render_all(struct send_render *r, const struct slack_config *c, stru
 
 static void write_markdown_in(struct json_writer *w, const struct slack_config *c)
 {
-    static const struct str defaults[] = { STR_INIT("fallback"), STR_INIT("pretext"), STR_INIT("text") };
+    static const struct str defaults[] = { STR_INIT("fallback"), STR_INIT("pretext"),
+                                           STR_INIT("text") };
     const struct str *v = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.v : defaults;
     size_t n = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.n : ARRAY_LEN(defaults);
     jw_key_array(w, STR("mrkdwn_in"));
@@ -263,7 +289,8 @@ static void write_markdown_in(struct json_writer *w, const struct slack_config *
     jw_array_end(w);
 }
 
-static void write_attachment(struct json_writer *w, const struct slack_config *c, const struct texts *t)
+static void write_attachment(struct json_writer *w, const struct slack_config *c,
+                             const struct texts *t)
 {
     jw_object(w);
     jw_optional(w, STR("title"), t->title);
@@ -282,7 +309,8 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
     jw_object_end(w);
 }
 
-static struct str build_body(struct send_attempt *at, const struct slack_config *c, const struct texts *t, struct str ts)
+static struct str build_body(struct send_attempt *at, const struct slack_config *c,
+                             const struct texts *t, struct str ts)
 {
     struct json_writer *w = send_object(at);
     jw_optional(w, STR("channel"), t->channel);
@@ -300,7 +328,8 @@ static struct str build_body(struct send_attempt *at, const struct slack_config 
 
 /* ---- the answer ---- */
 
-static enum send_verdict judge_json(struct send_attempt *at, const struct send_response *res, struct send_error *why)
+static enum send_verdict judge_json(struct send_attempt *at, const struct send_response *res,
+                                    struct send_error *why)
 {
     const struct slack_config *c = at->config;
     struct str error = STR_EMPTY, ts = STR_EMPTY, channel = STR_EMPTY;
@@ -314,7 +343,8 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
     if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
         return send_unreadable_json(why, res->body, &err);
     if (!done)
-        return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));
+        return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",
+                         STR_ARG(error));
     if (c->update_message && ts.n > 0 && channel.n > 0) {
         send_data_set(at, STR("threadTs"), ts);
         send_data_set(at, STR("channelId"), channel);
@@ -322,19 +352,22 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
     return SEND_DONE;
 }
 
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
+static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
+                               struct send_error *why)
 {
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
-    if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")), STR("application/json")))
+    if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")),
+                   STR("application/json")))
         return judge_json(at, res, why);
     if (str_eq(res->body, STR("ok")))
         return SEND_DONE;
-    return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s", STR_ARG(res->body));
+    return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s",
+                     STR_ARG(res->body));
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct slack_config *c = at->config;
     if (res && !res->arrived)
@@ -350,7 +383,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     render_all(&r, c, &t);
     if (c->update_message && at->n->reason == NOTIFY_REASON_FIRST)
         at->data_count = 0;
-    if (c->update_message && send_data_get(at, STR("threadTs")).n > 0 && send_data_get(at, STR("channelId")).n > 0) {
+    if (c->update_message && send_data_get(at, STR("threadTs")).n > 0 &&
+        send_data_get(at, STR("channelId")).n > 0) {
         ts = send_data_get(at, STR("threadTs"));
         t.channel = send_data_get(at, STR("channelId"));
         url = STR(UPDATE_URL);
@@ -363,7 +397,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 }
 
 const struct receiver_row slack_row = {
-    .bind = RECEIVER_TYPE("config.plain", struct slack_config, fields, .title = "slack_configs", .check = check),
+    .bind = RECEIVER_TYPE("config.plain", struct slack_config, fields, .title = "slack_configs",
+                          .check = check),
     .name = "slack",
     .reads_success = true,
     .finish = finish,

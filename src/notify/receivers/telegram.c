@@ -1,9 +1,9 @@
 /* Telegram: one message by the bot API. */
 #include "base/num.h"
 #include "base/utf8.h"
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
+#include "json/reader.h"
 
 /* ---- Configuration; (t): a template ---- */
 
@@ -22,16 +22,19 @@ struct telegram_config {
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct telegram_config, "true"),
     RECEIVER_HTTP_CONFIG(struct telegram_config),
-    BIND_SCALAR(struct telegram_config, api_url, "api_url", "API of Telegram.", &http_url_scalar, .inherit = true,
-                .always = true),
-    BIND_SECRET(struct telegram_config, bot_token, "bot_token", "Token of the bot.", .inherit = true),
-    BIND_STR(struct telegram_config, bot_token_file, "bot_token_file", "File of the token.", .inherit = true),
+    BIND_SCALAR(struct telegram_config, api_url, "api_url", "API of Telegram.", &http_url_scalar,
+                .inherit = true, .always = true),
+    BIND_SECRET(struct telegram_config, bot_token, "bot_token", "Token of the bot.",
+                .inherit = true),
+    BIND_STR(struct telegram_config, bot_token_file, "bot_token_file", "File of the token.",
+             .inherit = true),
     BIND_I64(struct telegram_config, chat_id, "chat_id", "Chat to write to.", .go_type = "int64"),
     BIND_STR(struct telegram_config, chat_id_file, "chat_id_file", "File of the chat's number."),
     BIND_I64(struct telegram_config, message_thread_id, "message_thread_id", "Topic of the chat."),
     BIND_STR(struct telegram_config, message, "message", "Text.", .templated = true,
              .fallback = "{{ template \"telegram.default.message\" . }}"),
-    BIND_BOOL(struct telegram_config, disable_notifications, "disable_notifications", "Deliver without a sound."),
+    BIND_BOOL(struct telegram_config, disable_notifications, "disable_notifications",
+              "Deliver without a sound."),
     BIND_STR(struct telegram_config, parse_mode, "parse_mode",
              "Markdown, MarkdownV2, HTML or empty for plain text.", .fallback = "HTML"),
 };
@@ -47,19 +50,23 @@ static bool check(struct binding *b, void *object, struct err *err)
     if (c->chat_id == 0 && c->chat_id_file.n == 0)
         return err_set(err, ERR_INVALID, "missing chat_id or chat_id_file on telegram_config");
     if (c->chat_id != 0 && c->chat_id_file.n)
-        return err_set(err, ERR_INVALID, "at most one of chat_id & chat_id_file must be configured");
+        return err_set(err, ERR_INVALID,
+                       "at most one of chat_id & chat_id_file must be configured");
     if (str_among(modes, ARRAY_LEN(modes), c->parse_mode))
         return true;
     return err_set(err, ERR_INVALID,
-                   "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or empty string");
+                   "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or "
+                   "empty string");
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct telegram_config *c = config;
     (void)a;
     receiver_inherit_http(&c->common, global);
-    if (!receiver_inherit_url(&c->api_url, global->telegram_api_url, "no global Telegram URL set", err))
+    if (!receiver_inherit_url(&c->api_url, global->telegram_api_url, "no global Telegram URL set",
+                              err))
         return false;
     receiver_inherit_pair(&c->bot_token, &c->bot_token_file, global->telegram_bot_token,
                           global->telegram_bot_token_file);
@@ -84,13 +91,16 @@ static bool is_there(struct json_reader *r, void *flag)
 }
 
 /* Success is what the answer says, whatever its status. */
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
+static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
+                               struct send_error *why)
 {
     struct str description = STR_EMPTY;
     struct err err = { 0 };
     bool done = false, retry_after = false;
     int64_t code = 0;
-    const struct json_member parameters[] = { { "retry_after", .read = is_there, .into = &retry_after }, { 0 } };
+    const struct json_member parameters[] = {
+        { "retry_after", .read = is_there, .into = &retry_after }, { 0 }
+    };
     const struct json_member members[] = { { "ok", .flag = &done },
                                            { "error_code", .number = &code },
                                            { "description", .text = &description },
@@ -98,12 +108,17 @@ static enum send_verdict judge(struct send_attempt *at, const struct send_respon
                                            { 0 } };
     if (!members_parse(at->arena, res->body, members, MEMBERS_LENIENT, &err))
         return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
-    enum send_reason reason = send_status_reason(retry_after ? 429 : code > 0 && code < 1000 ? (int)code : 0);
-    return done ? SEND_DONE : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description), (long long)code);
+    enum send_reason reason = send_status_reason(retry_after               ? 429
+                                                 : code > 0 && code < 1000 ? (int)code
+                                                                           : 0);
+    return done ? SEND_DONE
+                : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description),
+                             (long long)code);
 }
 
 /* A file wins over what is configured. */
-static bool read_file(struct send_attempt *at, struct str file, struct str *text, struct send_error *why)
+static bool read_file(struct send_attempt *at, struct str file, struct str *text,
+                      struct send_error *why)
 {
     struct err err = { 0 };
     if (file.n == 0 || send_read_file(at, file, true, text, &err))
@@ -112,7 +127,8 @@ static bool read_file(struct send_attempt *at, struct str file, struct str *text
     return false;
 }
 
-static struct str message(struct send_attempt *at, const struct telegram_config *c, struct send_render *r)
+static struct str message(struct send_attempt *at, const struct telegram_config *c,
+                          struct send_render *r)
 {
     if (!str_eq(c->parse_mode, STR("HTML")))
         return send_cut_runes(at, send_text(r, c->message), MESSAGE_RUNES_MAX, "message");
@@ -120,7 +136,8 @@ static struct str message(struct send_attempt *at, const struct telegram_config 
     return utf8_count(s) > MESSAGE_RUNES_MAX ? STR(TOO_LONG) : s;
 }
 
-static struct str build_body(struct send_attempt *at, const struct telegram_config *c, int64_t chat, struct str text)
+static struct str build_body(struct send_attempt *at, const struct telegram_config *c, int64_t chat,
+                             struct str text)
 {
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("chat_id"), arena_printf(at->arena, "%lld", (long long)chat));
@@ -128,14 +145,15 @@ static struct str build_body(struct send_attempt *at, const struct telegram_conf
         jw_kv(w, STR("disable_notification"), STR("true"));
     jw_kv(w, STR("disable_web_page_preview"), STR("true"));
     if (c->message_thread_id != 0)
-        jw_kv(w, STR("message_thread_id"), arena_printf(at->arena, "%lld", (long long)c->message_thread_id));
+        jw_kv(w, STR("message_thread_id"),
+              arena_printf(at->arena, "%lld", (long long)c->message_thread_id));
     jw_optional(w, STR("parse_mode"), c->parse_mode);
     jw_kv(w, STR("text"), text);
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct telegram_config *c = at->config;
     if (res && !res->arrived)
@@ -149,23 +167,27 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct str text = message(at, c, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
-    if (!read_file(at, c->bot_token_file, &token, why) || !read_file(at, c->chat_id_file, &chat_text, why))
+    if (!read_file(at, c->bot_token_file, &token, why) ||
+        !read_file(at, c->chat_id_file, &chat_text, why))
         return SEND_RETRY;
     if (c->chat_id_file.n > 0 && !num_parse_i64(chat_text, 10, &chat))
-        return send_retry(why, SEND_REASON_OTHER,
-                          "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
-                          STR_ARG(c->chat_id_file), STR_ARG(chat_text));
+        return send_retry(
+            why, SEND_REASON_OTHER,
+            "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
+            STR_ARG(c->chat_id_file), STR_ARG(chat_text));
     struct str api = c->api_url;
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;
-    send_post_json(at, next, arena_printf(at->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
-                   build_body(at, c, chat, text));
+    send_post_json(
+        at, next, arena_printf(at->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
+        build_body(at, c, chat, text));
     next->secret_url = true;
     return SEND_REQUEST;
 }
 
 const struct receiver_row telegram_row = {
-    .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields, .title = "telegram_configs", .check = check),
+    .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields,
+                          .title = "telegram_configs", .check = check),
     .name = "telegram",
     .reads_success = true,
     .finish = finish,

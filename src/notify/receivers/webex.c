@@ -13,11 +13,12 @@ struct webex_config {
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct webex_config, "true"),
     RECEIVER_HTTP_CONFIG(struct webex_config),
-    BIND_SCALAR(struct webex_config, api_url, "api_url", "API of Webex.", &http_url_scalar, .inherit = true),
+    BIND_SCALAR(struct webex_config, api_url, "api_url", "API of Webex.", &http_url_scalar,
+                .inherit = true),
     BIND_STR(struct webex_config, message, "message", "Text.", .templated = true,
              .fallback = "{{ template \"webex.default.message\" . }}"),
-    BIND_STR(struct webex_config, room_id, "room_id", "Room to write to.", .templated = true, .always = true,
-             .required = "missing room_id on webex_config"),
+    BIND_STR(struct webex_config, room_id, "room_id", "Room to write to.", .templated = true,
+             .always = true, .required = "missing room_id on webex_config"),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -29,7 +30,8 @@ static bool check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static bool finish(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err)
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
 {
     struct webex_config *c = config;
     (void)a;
@@ -41,8 +43,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define MARKDOWN_BYTES_MAX 7439 /* of its API */
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct webex_config *c = at->config;
     if (res)
@@ -61,7 +63,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 }
 
 const struct receiver_row webex_row = {
-    .bind = RECEIVER_TYPE("config.plain", struct webex_config, fields, .title = "webex_configs", .check = check),
+    .bind = RECEIVER_TYPE("config.plain", struct webex_config, fields, .title = "webex_configs",
+                          .check = check),
     .name = "webex",
     .finish = finish,
     .step = step,

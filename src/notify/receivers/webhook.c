@@ -7,10 +7,10 @@
 
 struct webhook_config {
     struct receiver_common common;
-    struct str url;      /* secret (t) */
+    struct str url; /* secret (t) */
     struct str url_file;
-    uint64_t max_alerts; /* 0: all */
-    int64_t timeout_ns;  /* 0: none */
+    uint64_t max_alerts;             /* 0: all */
+    int64_t timeout_ns;              /* 0: none */
     const struct yaml_node *payload; /* NULL: the standard body; strings are (t) */
 };
 
@@ -36,13 +36,14 @@ static const struct bind fields[] = {
     RECEIVER_HTTP_CONFIG(struct webhook_config),
     BIND_SCALAR(struct webhook_config, url, "url", "Where to post.", &url_scalar, .secret = true,
                 .templated = true),
-    BIND_STR(struct webhook_config, url_file, "url_file", "File of the URL; read for each notification.",
-             .always = true),
+    BIND_STR(struct webhook_config, url_file, "url_file",
+             "File of the URL; read for each notification.", .always = true),
     BIND_U64(struct webhook_config, max_alerts, "max_alerts", "Most alerts in one message; 0: all.",
              .always = true),
-    BIND_GO_NS(struct webhook_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.", .always = true),
-    BIND_TREE(struct webhook_config, payload, "payload", "A body of your own instead of the standard one.",
-              .templated = true),
+    BIND_GO_NS(struct webhook_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
+               .always = true),
+    BIND_TREE(struct webhook_config, payload, "payload",
+              "A body of your own instead of the standard one.", .templated = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -54,7 +55,8 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-static bool build_body(struct send_render *r, const struct webhook_config *c, struct str *body, struct err *err)
+static bool build_body(struct send_render *r, const struct webhook_config *c, struct str *body,
+                       struct err *err)
 {
     if (!c->payload) {
         *body = send_data_body(r, "4", r->at->n->alerts_count - r->data.alerts_count);
@@ -67,8 +69,8 @@ static bool build_body(struct send_render *r, const struct webhook_config *c, st
     return ok;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
-                              struct send_error *why)
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
 {
     const struct webhook_config *c = at->config;
     if (res && !res->arrived)
@@ -100,7 +102,8 @@ static uint64_t alerts_max(const void *config)
 }
 
 const struct receiver_row webhook_row = {
-    .bind = RECEIVER_TYPE("webhook.plain", struct webhook_config, fields, .title = "webhook_configs", .check = check),
+    .bind = RECEIVER_TYPE("webhook.plain", struct webhook_config, fields,
+                          .title = "webhook_configs", .check = check),
     .name = "webhook",
     .finish = receiver_finish_http,
     .step = step,

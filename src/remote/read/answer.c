@@ -14,7 +14,8 @@
 
 struct answer_series {
     struct series base;
-    struct str message; /* a TimeSeries or a ChunkedSeries; read_labels() has found its fields whole */
+    struct str
+        message; /* a TimeSeries or a ChunkedSeries; read_labels() has found its fields whole */
     bool chunks;
     struct answer_series *more; /* the next frame of the same series */
 };
@@ -29,7 +30,8 @@ struct answer_set {
 
 static bool damaged(struct err *err)
 {
-    return err_set(err, ERR_INVALID, "error reading response: proto: illegal wireType or unexpected EOF");
+    return err_set(err, ERR_INVALID,
+                   "error reading response: proto: illegal wireType or unexpected EOF");
 }
 
 static bool ascend(const int64_t *t, size_t n, struct err *err)
@@ -40,7 +42,8 @@ static bool ascend(const int64_t *t, size_t n, struct err *err)
     return true;
 }
 
-static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struct columns *out,
+                           struct err *err)
 {
     struct histogram_message m;
     struct arena *a = columns_arena(out);
@@ -60,7 +63,8 @@ static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struc
     return true;
 }
 
-static bool read_messages(const struct answer_series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool read_messages(const struct answer_series *s, int64_t mint, int64_t maxt,
+                          struct columns *out, struct err *err)
 {
     struct pb_reader pb, sample;
     struct pb_field f;
@@ -85,7 +89,8 @@ static bool read_messages(const struct answer_series *s, int64_t mint, int64_t m
 
 /* ---- chunks ---- */
 
-static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt,
+                       chunk_visit *visit, void *arg, struct err *err)
 {
     for (; s; s = s->more) {
         struct pb_reader pb;
@@ -95,7 +100,8 @@ static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt
         while (pb_next_bytes(&pb, 2, &message)) {
             if (!pb_last_fields(message, f, ARRAY_LEN(f)))
                 return damaged(err);
-            const struct encoded_chunk c = { pb_i64(&f[1]), pb_i64(&f[2]), (uint8_t)f[3].value, f[4].bytes };
+            const struct encoded_chunk c = { pb_i64(&f[1]), pb_i64(&f[2]), (uint8_t)f[3].value,
+                                             f[4].bytes };
             if (c.maxt >= mint && c.mint <= maxt && !visit(arg, &c, err))
                 return false;
         }
@@ -118,7 +124,8 @@ static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
-static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                            struct err *err)
 {
     const struct answer_series *s = container_of(base, struct answer_series, base);
     struct columns own = { 0 };
@@ -138,7 +145,8 @@ static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, str
 }
 
 /* Samples that came as such are put into chunks. */
-static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int64_t maxt,
+                               chunk_visit *visit, void *arg, struct err *err)
 {
     struct columns c = { 0 };
     struct raw_samples raw = { 0 };
@@ -158,17 +166,20 @@ static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int6
     return ok;
 }
 
-static bool series_chunks_all(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool series_chunks_all(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                              void *arg, struct err *err)
 {
     const struct answer_series *s = container_of(base, struct answer_series, base);
-    return s->chunks ? each_chunk(s, mint, maxt, visit, arg, err) : chunks_of_messages(s, mint, maxt, visit, arg, err);
+    return s->chunks ? each_chunk(s, mint, maxt, visit, arg, err)
+                     : chunks_of_messages(s, mint, maxt, visit, arg, err);
 }
 
 static const struct series_ops ops = { .read = series_read_all, .chunks = series_chunks_all };
 
 /* ---- series ---- */
 
-static bool read_labels(struct arena *a, struct str message, const struct read_ask *q, struct labels *out)
+static bool read_labels(struct arena *a, struct str message, const struct read_ask *q,
+                        struct labels *out)
 {
     struct pb_reader pb;
     struct pb_field f[3];
@@ -196,7 +207,8 @@ static const struct series_set_ops set_ops = { .next = set_next };
 
 static int by_labels(const void *a, const void *b)
 {
-    return labels_cmp_prometheus((*(struct series *const *)a)->labels, (*(struct series *const *)b)->labels);
+    return labels_cmp_prometheus((*(struct series *const *)a)->labels,
+                                 (*(struct series *const *)b)->labels);
 }
 
 /* Series that are equal once the added labels are gone become one. */
@@ -222,14 +234,16 @@ struct list {
 };
 
 /* Those of a QueryResult or, with `chunks`, of a ChunkedReadResponse. */
-static bool add_series(struct arena *a, struct list *l, struct str result, bool chunks, const struct read_ask *q, struct err *err)
+static bool add_series(struct arena *a, struct list *l, struct str result, bool chunks,
+                       const struct read_ask *q, struct err *err)
 {
     struct pb_reader pb;
     struct str message;
     pb_reader_init(&pb, result);
     while (pb_next_bytes(&pb, 1, &message)) {
         struct answer_series *s = ARENA_NEW(a, struct answer_series);
-        *s = (struct answer_series){ .base = { .ops = &ops }, .message = message, .chunks = chunks };
+        *s =
+            (struct answer_series){ .base = { .ops = &ops }, .message = message, .chunks = chunks };
         if (!read_labels(a, message, q, &s->base.labels))
             return damaged(err);
         ARENA_RESERVE(a, l->v, l->capacity, l->n + 1);
@@ -249,13 +263,15 @@ static bool check_samples(const struct list *l, struct err *err)
     bool ok = true;
     for (size_t i = 0; ok && i < l->n; i++) {
         columns_reset(&c);
-        ok = series_read(l->v[i], INT64_MIN, INT64_MAX, &c, err) && ascend(c.t, c.n, err) && ascend(c.ht, c.hn, err);
+        ok = series_read(l->v[i], INT64_MIN, INT64_MAX, &c, err) && ascend(c.t, c.n, err) &&
+             ascend(c.ht, c.hn, err);
     }
     columns_deinit(&c);
     return ok;
 }
 
-bool read_answer_samples(struct arena *a, struct str body, const struct read_ask *q, struct series_set **out, struct err *err)
+bool read_answer_samples(struct arena *a, struct str body, const struct read_ask *q,
+                         struct series_set **out, struct err *err)
 {
     struct list l = { 0 };
     struct pb_reader pb;
@@ -279,23 +295,26 @@ static bool take_frame(struct str *body, uint64_t bytes_max, struct str *message
     if (!uvarint_take(body, &n))
         return damaged(err);
     if (n > bytes_max)
-        return err_set(err, ERR_LIMIT, "chunkedReader: message size exceeded the limit %llu bytes; got: %llu bytes",
+        return err_set(err, ERR_LIMIT,
+                       "chunkedReader: message size exceeded the limit %llu bytes; got: %llu bytes",
                        (unsigned long long)bytes_max, (unsigned long long)n);
     if (body->n < 4 || n > body->n - 4)
         return err_set(err, ERR_INVALID, "error reading response: unexpected EOF");
     uint32_t sum = get_be32(body->p);
     *message = str_sub(*body, 4, (size_t)n);
     *body = str_from(*body, 4 + (size_t)n);
-    return crc32c(0, message->p, message->n) == sum || err_set(err, ERR_CORRUPT, "chunkedReader: corrupted frame; checksum mismatch");
+    return crc32c(0, message->p, message->n) == sum ||
+           err_set(err, ERR_CORRUPT, "chunkedReader: corrupted frame; checksum mismatch");
 }
 
-bool read_answer_frames(struct arena *a, struct str body, const struct read_ask *q, uint64_t frame_bytes_max, struct series_set **out,
-                        struct err *err)
+bool read_answer_frames(struct arena *a, struct str body, const struct read_ask *q,
+                        uint64_t frame_bytes_max, struct series_set **out, struct err *err)
 {
     struct list l = { 0 };
     struct str message;
     while (body.n)
-        if (!take_frame(&body, frame_bytes_max, &message, err) || !add_series(a, &l, message, true, q, err))
+        if (!take_frame(&body, frame_bytes_max, &message, err) ||
+            !add_series(a, &l, message, true, q, err))
             return false;
     *out = finish(a, l.v, l.n);
     return true;

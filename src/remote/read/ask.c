@@ -1,6 +1,6 @@
 /* A remote holds what this server sent, external labels included, beside what others did: so it is asked for ours. */
-#include "remote/read/client_int.h"
 #include "model/matcher_message.h"
+#include "remote/read/client_int.h"
 #include "wire/pb.h"
 
 static bool speaks_of(const struct matchers *ms, struct str name)
@@ -19,22 +19,26 @@ static bool has(const struct matchers *ms, struct str name, struct str value)
     return false;
 }
 
-bool read_ask_prepare(struct arena *a, const struct remote_read_config *c, struct labels external, const struct matchers *ms,
-                      struct read_ask *out)
+bool read_ask_prepare(struct arena *a, const struct remote_read_config *c, struct labels external,
+                      const struct matchers *ms, struct read_ask *out)
 {
     for (size_t i = 0; i < c->required_matchers.n; i++)
         if (!has(ms, c->required_matchers.v[i].key, c->required_matchers.v[i].value))
             return false;
     size_t n = c->filter_external_labels ? external.n : 0;
-    *out = (struct read_ask){ .matchers = { arena_alloc_array(a, ms->n + n, sizeof *out->matchers.v), ms->n },
-                              .added = arena_alloc_array(a, n, sizeof *out->added) };
+    *out =
+        (struct read_ask){ .matchers = { arena_alloc_array(a, ms->n + n, sizeof *out->matchers.v),
+                                         ms->n },
+                           .added = arena_alloc_array(a, n, sizeof *out->added) };
     for (size_t i = 0; i < ms->n; i++)
         out->matchers.v[i] = ms->v[i];
     for (size_t i = 0; i < n; i++) {
         if (speaks_of(ms, external.v[i].name))
             continue;
         out->added[out->added_count++] = external.v[i].name;
-        out->matchers.v[out->matchers.n++] = (struct matcher){ .op = MATCH_EQ, .name = external.v[i].name, .value = external.v[i].value };
+        out->matchers.v[out->matchers.n++] = (struct matcher){ .op = MATCH_EQ,
+                                                               .name = external.v[i].name,
+                                                               .value = external.v[i].value };
     }
     return true;
 }
@@ -53,7 +57,8 @@ static void write_hints(struct buf *b, const struct select_hints *h)
     pb_end(b, at);
 }
 
-void read_ask_write(struct buf *out, const struct read_ask *q, int64_t mint, int64_t maxt, const struct select_hints *hints)
+void read_ask_write(struct buf *out, const struct read_ask *q, int64_t mint, int64_t maxt,
+                    const struct select_hints *hints)
 {
     size_t at = pb_begin(out, 1);
     pb_write_i64(out, 1, mint);

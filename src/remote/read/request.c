@@ -15,7 +15,8 @@ static bool damaged(struct err *err)
     return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
 }
 
-static bool read_query(struct arena *a, struct str message, size_t *matchers, size_t *effort, struct read_query *q, struct err *err)
+static bool read_query(struct arena *a, struct str message, size_t *matchers, size_t *effort,
+                       struct read_query *q, struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
@@ -54,7 +55,8 @@ static void take_kinds(struct read_request *q, struct pb_field *f, bool *named, 
     }
 }
 
-bool read_request_parse(struct arena *a, struct str message, struct read_request *out, struct err *err)
+bool read_request_parse(struct arena *a, struct str message, struct read_request *out,
+                        struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
@@ -74,7 +76,8 @@ bool read_request_parse(struct arena *a, struct str message, struct read_request
     if (ok && pb.failed)
         ok = damaged(err);
     if (ok && named && !known)
-        ok = err_set(err, ERR_INVALID, "server does not support any of the requested response types");
+        ok = err_set(err, ERR_INVALID,
+                     "server does not support any of the requested response types");
     if (!ok)
         read_request_deinit(out);
     return ok;

@@ -14,7 +14,8 @@
 /* ---- what both kinds have ---- */
 
 /* Series do not have the external labels: who asks for their values asks for series without them. */
-static struct matchers without_external(struct arena *a, const struct matchers *ms, struct labels external)
+static struct matchers without_external(struct arena *a, const struct matchers *ms,
+                                        struct labels external)
 {
     struct matchers out = { arena_alloc_array(a, ms->n, sizeof *out.v), ms->n };
     for (size_t i = 0; i < ms->n; i++) {
@@ -25,12 +26,13 @@ static struct matchers without_external(struct arena *a, const struct matchers *
     return out;
 }
 
-static bool open_query(const struct read_query *q, const struct read_source *from, struct arena *a, struct querier **querier,
-                       struct series_set **set, struct err *err)
+static bool open_query(const struct read_query *q, const struct read_source *from, struct arena *a,
+                       struct querier **querier, struct series_set **set, struct err *err)
 {
     struct matchers *ms = ARENA_NEW(a, struct matchers);
     *ms = without_external(a, &q->matchers, from->external);
-    return storage_querier(from->storage, a, q->start, q->end, querier, err) && querier_select(*querier, ms, NULL, set, err);
+    return storage_querier(from->storage, a, q->start, q->end, querier, err) &&
+           querier_select(*querier, ms, NULL, set, err);
 }
 
 /* ---- samples ---- */
@@ -57,7 +59,8 @@ static void write_series(struct buf *out, struct labels ls, const struct columns
     pb_end(out, at);
 }
 
-static bool write_result(const struct read_query *q, const struct read_source *from, uint64_t *left, struct buf *out, struct err *err)
+static bool write_result(const struct read_query *q, const struct read_source *from, uint64_t *left,
+                         struct buf *out, struct err *err)
 {
     struct arena a;
     struct querier *querier = NULL;
@@ -68,7 +71,8 @@ static bool write_result(const struct read_query *q, const struct read_source *f
     bool ok = open_query(q, from, &a, &querier, &set, err);
     while (ok && (ok = series_set_next(set, &s, err)) && s) {
         columns_reset(&c);
-        ok = (!from->go_on || from->go_on(from->arg, out->n, err)) && series_read(s, q->start, q->end, &c, err);
+        ok = (!from->go_on || from->go_on(from->arg, out->n, err)) &&
+             series_read(s, q->start, q->end, &c, err);
         if (ok && c.n + c.hn > *left)
             ok = err_set(err, ERR_LIMIT, "exceeded sample limit");
         if (!ok || c.n + c.hn == 0)
@@ -83,7 +87,8 @@ static bool write_result(const struct read_query *q, const struct read_source *f
     return ok;
 }
 
-bool read_samples(struct read_request *q, const struct read_source *from, uint64_t samples_max, struct buf *out, struct err *err)
+bool read_samples(struct read_request *q, const struct read_source *from, uint64_t samples_max,
+                  struct buf *out, struct err *err)
 {
     for (size_t i = 0; i < q->n; i++) {
         uint64_t left = samples_max ? samples_max : UINT64_MAX; /* of each query, as upstream */
@@ -101,7 +106,7 @@ struct read_stream {
     struct read_request request;
     struct read_source from;
     size_t frame_bytes;
-    size_t query; /* being answered */
+    size_t query;       /* being answered */
     struct arena arena; /* of its querier */
     struct querier *querier;
     struct series_set *set;
@@ -112,7 +117,8 @@ struct read_stream {
     struct buf frame;
 };
 
-struct read_stream *read_stream_new(struct read_request *q, const struct read_source *from, size_t frame_bytes)
+struct read_stream *read_stream_new(struct read_request *q, const struct read_source *from,
+                                    size_t frame_bytes)
 {
     struct read_stream *s = MEM_NEW(struct read_stream);
     s->request = *q;
@@ -198,7 +204,8 @@ bool read_stream_next(struct read_stream *s, struct buf *out, bool *done, struct
 {
     size_t from = out->n;
     while (out->n - from < PIECE_BYTES && s->query < s->request.n) {
-        if (!s->querier && !open_query(&s->request.queries[s->query], &s->from, &s->arena, &s->querier, &s->set, err))
+        if (!s->querier && !open_query(&s->request.queries[s->query], &s->from, &s->arena,
+                                       &s->querier, &s->set, err))
             return false;
         if (s->chunk < s->chunks.n)
             write_chunks(s, out);

@@ -15,10 +15,13 @@ static bool is_on_disk(const struct receiver_options *o, struct err *err)
     return !o->is_on_disk || o->is_on_disk(o->disk_arg, err);
 }
 
-bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now, bool partial, struct arena *a, struct write_answer *out)
+bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
+                    bool partial, struct arena *a, struct write_answer *out)
 {
     struct err err = { 0 };
-    *in = (struct in_batch){ .o = o, .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX };
+    *in = (struct in_batch){
+        .o = o, .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX
+    };
     *out = (struct write_answer){ 0 };
     if (!is_on_disk(o, &err) || !storage_appender(o->storage, NULL, &in->appender, &err)) {
         out->status = err.code == ERR_UNAVAILABLE ? 503 : 500;
@@ -78,9 +81,13 @@ struct str in_batch_show(struct in_batch *in, struct labels ls)
 bool in_batch_refused(struct in_batch *in, enum append_status status, struct labels ls)
 {
     const struct err *detail = &in->appender->detail;
-    struct str why = detail->code ? err_text(detail) : append_status_text(status), series = in_batch_show(in, ls);
-    in->partial |= status == APPEND_SERIES_CAPPED; /* rules need the series that are known; a retry would hold them up, too */
-    return in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s", STR_ARG(why), STR_ARG(series));
+    struct str why = detail->code ? err_text(detail) : append_status_text(status),
+               series = in_batch_show(in, ls);
+    in->partial |=
+        status ==
+        APPEND_SERIES_CAPPED; /* rules need the series that are known; a retry would hold them up, too */
+    return in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s",
+                            STR_ARG(why), STR_ARG(series));
 }
 
 /* ---- bounds ---- */
@@ -91,7 +98,9 @@ bool in_batch_too_large(struct in_batch *in)
     in->partial = false;
     in->status = 400;
     buf_reset(&in->problems);
-    buf_printf(&in->problems, "request too large: its series, labels and samples expand to more than %zu MiB", REMOTE_EXPANDED_BYTES_MAX >> 20);
+    buf_printf(&in->problems,
+               "request too large: its series, labels and samples expand to more than %zu MiB",
+               REMOTE_EXPANDED_BYTES_MAX >> 20);
     return false;
 }
 
@@ -108,7 +117,8 @@ bool in_batch_spend_labels(struct in_batch *in, struct labels ls)
     if (bytes <= REMOTE_LABEL_BYTES_MAX)
         return in_batch_spend(in, bytes + ls.n * COST_LABEL);
     in_batch_met_giant(in);
-    (void)in_batch_problem(in, 400, "labels too large: %zu bytes in one set, the limit is %zu", bytes, REMOTE_LABEL_BYTES_MAX);
+    (void)in_batch_problem(in, 400, "labels too large: %zu bytes in one set, the limit is %zu",
+                           bytes, REMOTE_LABEL_BYTES_MAX);
     return false;
 }
 
@@ -121,10 +131,12 @@ bool in_batch_spend_exemplar(struct in_batch *in, struct labels series)
 
 static bool in_time(struct in_batch *in, int64_t t)
 {
-    return t <= in->latest || err_set(&in->appender->detail, ERR_INVALID, "out of bounds: timestamp is too far in the future");
+    return t <= in->latest || err_set(&in->appender->detail, ERR_INVALID,
+                                      "out of bounds: timestamp is too far in the future");
 }
 
-enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t, double v)
+enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls,
+                                   int64_t start, int64_t t, double v)
 {
     if (!in_batch_spend(in, COST_ITEM) || !in_time(in, t))
         return APPEND_OUT_OF_BOUNDS;
@@ -135,7 +147,8 @@ enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const s
     return status;
 }
 
-enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls, struct histogram_message *m)
+enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls,
+                                      struct histogram_message *m)
 {
     size_t buckets = m->is_float ? m->fh.positive.buckets_count + m->fh.negative.buckets_count
                                  : m->h.positive.deltas_count + m->h.negative.deltas_count;

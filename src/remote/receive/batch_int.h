@@ -17,19 +17,25 @@ struct in_batch {
     bool skips_giants;    /* it becomes partial by a series that is beyond a limit */
     size_t room;          /* what is left of REMOTE_EXPANDED_BYTES_MAX */
     uint64_t written[WRITE_KINDS];
-    struct buf problems;  /* a line each */
+    struct buf problems; /* a line each */
     struct buf shown;
-    int status;           /* 0: nothing is wrong */
+    int status; /* 0: nothing is wrong */
 };
 /* False: the answer says why. */
-MUST_CHECK bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now, bool partial, struct arena *a,
-                             struct write_answer *out);
+MUST_CHECK bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
+                               bool partial, struct arena *a, struct write_answer *out);
 /* Commits, or rolls back what cannot be kept. */
 void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out);
 
 /* What things count as beside their texts: about what they take in memory until the commit. A histogram counts for more,
  * because it may have its chunk written anew. */
-enum { COST_ITEM = 128, COST_LABEL = 16, COST_BUCKET = 8, COST_HISTOGRAM = 4096, COST_PROBLEM = 512 };
+enum {
+    COST_ITEM = 128,
+    COST_LABEL = 16,
+    COST_BUCKET = 8,
+    COST_HISTOGRAM = 4096,
+    COST_PROBLEM = 512
+};
 bool in_batch_too_large(struct in_batch *in);
 /* False: the request is too large, which is said, and nothing of it is kept. */
 static inline bool in_batch_spend(struct in_batch *in, size_t bytes)
@@ -47,8 +53,10 @@ bool in_batch_spend_labels(struct in_batch *in, struct labels ls);
 bool in_batch_spend_exemplar(struct in_batch *in, struct labels series);
 
 /* As append_sample() and append_histogram(), after append_start() if that is wanted. A histogram's resolution is lowered if need be. */
-enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t, double v);
-enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls, struct histogram_message *m);
+enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls,
+                                   int64_t start, int64_t t, double v);
+enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls,
+                                      struct histogram_message *m);
 
 /* Something is wrong with the request: the text becomes part of the answer. False, so that `return in_batch_problem(...)` reads well,
  * when the rest is not to be looked at. */

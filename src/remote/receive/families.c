@@ -23,17 +23,21 @@ static const char *const endings_of[SERIES_STATESET + 1][5] = {
 };
 
 /* A series of the family: its labels. */
-static bool find_member(struct querier *q, struct str family, enum series_type type, struct labels *out)
+static bool find_member(struct querier *q, struct str family, enum series_type type,
+                        struct labels *out)
 {
     const char *const *endings = endings_of[type];
     const struct select_hints one = { .unsorted = true, .limit = 1 };
     struct err ignored;
     struct series *s = NULL;
     for (size_t i = 0; endings[i] && !s; i++) {
-        struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"),
-                                .value = arena_printf(q->arena, "%.*s%s", STR_ARG(family), endings[i]) };
+        struct matcher name = { .op = MATCH_EQ,
+                                .name = STR("__name__"),
+                                .value =
+                                    arena_printf(q->arena, "%.*s%s", STR_ARG(family), endings[i]) };
         struct series_set *set;
-        if (!querier_select(q, &(struct matchers){ &name, 1 }, &one, &set, &ignored) || !series_set_next(set, &s, &ignored))
+        if (!querier_select(q, &(struct matchers){ &name, 1 }, &one, &set, &ignored) ||
+            !series_set_next(set, &s, &ignored))
             return false;
     }
     if (s)
@@ -59,7 +63,8 @@ static void keep_family(struct querier *q, struct appender *ap, struct str messa
         else if (f.number == 5 && f.type == PB_LEN)
             m.unit = f.bytes;
     }
-    if (!pb.failed && family.n && utf8_valid(m.help) && utf8_valid(m.unit) && find_member(q, family, m.type, &ls)) {
+    if (!pb.failed && family.n && utf8_valid(m.help) && utf8_valid(m.unit) &&
+        find_member(q, family, m.type, &ls)) {
         series_ref ref = append_find(ap, &ls);
         if (ref)
             append_metadata(ap, ref, &m);

@@ -34,7 +34,9 @@ struct known_item {
 
 void known_series_init(struct known_series *k);
 void known_series_deinit(struct known_series *k);
-void known_series_find(struct known_series *k, struct known_item *v, size_t n, wall_ms now); /* fills in refs */
-void known_series_learn(struct known_series *k, struct known_item *v, size_t n);             /* those that are new */
+void known_series_find(struct known_series *k, struct known_item *v, size_t n,
+                       wall_ms now); /* fills in refs */
+void known_series_learn(struct known_series *k, struct known_item *v,
+                        size_t n); /* those that are new */
 
 #endif

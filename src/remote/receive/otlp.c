@@ -145,17 +145,17 @@ struct message {
 struct ingest {
     const struct otlp_settings *settings;
     const struct otlp_config *config;
-    struct in_batch batch;    /* batch.scratch is reset for each data point */
-    struct arena *arena;      /* lasts for the request */
-    struct buf text;          /* scratch space for one name or value */
-    struct map info_samples;  /* the samples of target_info written so far */
+    struct in_batch batch;   /* batch.scratch is reset for each data point */
+    struct arena *arena;     /* lasts for the request */
+    struct buf text;         /* scratch space for one name or value */
+    struct map info_samples; /* the samples of target_info written so far */
 
     /* The current resource and scope. */
     struct arena resource_arena;
-    struct label_set promoted;   /* layer 1 */
-    struct label_set identity;   /* job and instance */
-    struct label_set scope;      /* the otel_scope_* labels */
-    int64_t first_ms, last_ms;   /* the time range of the resource's data points */
+    struct label_set promoted; /* layer 1 */
+    struct label_set identity; /* job and instance */
+    struct label_set scope;    /* the otel_scope_* labels */
+    int64_t first_ms, last_ms; /* the time range of the resource's data points */
 
     /* The current metric. */
     struct str name;

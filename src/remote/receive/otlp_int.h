@@ -15,7 +15,14 @@
 /* ---- otlp_names.c ---- */
 
 /* OTLP_COUNTER is a monotonic sum, and OTLP_SUM is any other sum. */
-enum otlp_kind { OTLP_GAUGE, OTLP_SUM, OTLP_COUNTER, OTLP_HISTOGRAM, OTLP_EXPONENTIAL, OTLP_SUMMARY };
+enum otlp_kind {
+    OTLP_GAUGE,
+    OTLP_SUM,
+    OTLP_COUNTER,
+    OTLP_HISTOGRAM,
+    OTLP_EXPONENTIAL,
+    OTLP_SUMMARY
+};
 
 /* Appends the Prometheus name of a metric to out. `unit` is a UCUM code such as "By/s". Fails with
  * ERR_INVALID if escaping leaves nothing, or nothing but underscores. */
@@ -41,11 +48,13 @@ static inline bool otlp_escapes(enum otlp_translation how)
 #define LABEL_SET_MAX 1024
 struct label_set {
     struct label *v; /* the caller's, LABEL_SET_MAX */
-    size_t n;        /* beyond the bound nothing is added: a full set is refused by whoever uses it */
+    size_t n; /* beyond the bound nothing is added: a full set is refused by whoever uses it */
 };
 struct str label_set_get(const struct label_set *s, struct str name); /* empty: none */
-void label_set_put(struct label_set *s, struct str name, struct str value); /* replaces; an empty value removes */
-void label_set_insert(struct label_set *s, size_t at, struct str name, struct str value); /* whatever is there */
+void label_set_put(struct label_set *s, struct str name,
+                   struct str value); /* replaces; an empty value removes */
+void label_set_insert(struct label_set *s, size_t at, struct str name,
+                      struct str value); /* whatever is there */
 void label_set_merge(struct label_set *s, const struct label_set *from, bool replace);
 
 /* ---- otlp_value.c ---- */

@@ -1,9 +1,9 @@
 /* Values as labels. Go prints maps with their keys in order; what is nested too deeply is left out. */
 #include "base/base64.h"
 #include "base/mem.h"
-#include "json/writer.h"
 #include "remote/receive/otlp_int.h"
 #include "wire/pb.h"
+#include "json/writer.h"
 
 #include <math.h>
 
@@ -82,12 +82,24 @@ static void write_json(struct json_writer *w, struct str value, int depth)
         return;
     }
     switch (f.number) {
-    case VALUE_STRING: jw_str(w, f.bytes); break;
-    case VALUE_BOOL: jw_bool(w, pb_bool(&f)); break;
-    case VALUE_INT: jw_i64(w, pb_i64(&f)); break;
-    case VALUE_DOUBLE: jw_f64(w, isfinite(pb_f64(&f)) ? pb_f64(&f) : 0); break;
-    case VALUE_LIST: write_list(w, f.bytes, depth); break;
-    case VALUE_MAP: write_map(w, f.bytes, depth); break;
+    case VALUE_STRING:
+        jw_str(w, f.bytes);
+        break;
+    case VALUE_BOOL:
+        jw_bool(w, pb_bool(&f));
+        break;
+    case VALUE_INT:
+        jw_i64(w, pb_i64(&f));
+        break;
+    case VALUE_DOUBLE:
+        jw_f64(w, isfinite(pb_f64(&f)) ? pb_f64(&f) : 0);
+        break;
+    case VALUE_LIST:
+        write_list(w, f.bytes, depth);
+        break;
+    case VALUE_MAP:
+        write_map(w, f.bytes, depth);
+        break;
     default:
         base64_encode(f.bytes, BASE64_STD, &b);
         jw_str(w, buf_view(&b));
@@ -115,11 +127,21 @@ void otlp_value_text(struct buf *out, struct str value)
     if (!set_field(value, &f))
         return;
     switch (f.number) {
-    case VALUE_STRING: buf_str(out, f.bytes); break;
-    case VALUE_BOOL: buf_c(out, pb_bool(&f) ? "true" : "false"); break;
-    case VALUE_INT: buf_i64(out, pb_i64(&f)); break;
-    case VALUE_DOUBLE: write_double(out, pb_f64(&f)); break;
-    case VALUE_BYTES: base64_encode(f.bytes, BASE64_STD, out); break;
+    case VALUE_STRING:
+        buf_str(out, f.bytes);
+        break;
+    case VALUE_BOOL:
+        buf_c(out, pb_bool(&f) ? "true" : "false");
+        break;
+    case VALUE_INT:
+        buf_i64(out, pb_i64(&f));
+        break;
+    case VALUE_DOUBLE:
+        write_double(out, pb_f64(&f));
+        break;
+    case VALUE_BYTES:
+        base64_encode(f.bytes, BASE64_STD, out);
+        break;
     default:
         json_writer_init(&w, out);
         w.html = false;

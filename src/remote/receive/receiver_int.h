@@ -5,6 +5,7 @@
 #include "remote/receive.h"
 
 const struct receiver_options *receiver_options_of(const struct receiver *r);
-void receiver_count(struct receiver *r, const struct write_answer *a); /* what was written, for metrics */
+void receiver_count(struct receiver *r,
+                    const struct write_answer *a); /* what was written, for metrics */
 
 #endif

@@ -49,13 +49,14 @@ void refused_window_deinit(struct refused_window *w)
     lock_deinit(&w->lock);
 }
 
-void refused_window_add(struct refused_window *w, struct str cluster, struct str replica, enum write_version version, struct str message,
-                        wall_ms now)
+void refused_window_add(struct refused_window *w, struct str cluster, struct str replica,
+                        enum write_version version, struct str message, wall_ms now)
 {
     struct kept_request *k = MEM_NEW(struct kept_request);
     struct buf packed = { 0 };
     snappy_encode(message, &packed);
-    k->packed = str_of(mem_dup(packed.p, packed.n), packed.n); /* the buffer has room for the worst case */
+    k->packed =
+        str_of(mem_dup(packed.p, packed.n), packed.n); /* the buffer has room for the worst case */
     buf_deinit(&packed);
     k->cluster = str_hash(cluster, 0);
     k->sender = str_hash(replica, k->cluster);
@@ -67,7 +68,8 @@ void refused_window_add(struct refused_window *w, struct str cluster, struct str
     lock_give(&w->lock);
 }
 
-struct kept_request *refused_window_take(struct refused_window *w, struct str cluster, struct str replica, wall_ms now)
+struct kept_request *refused_window_take(struct refused_window *w, struct str cluster,
+                                         struct str replica, wall_ms now)
 {
     struct kept_request *out = NULL, **end = &out, *all = NULL;
     const uint64_t of_cluster = str_hash(cluster, 0), sender = str_hash(replica, of_cluster);

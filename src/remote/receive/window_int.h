@@ -20,7 +20,7 @@ struct kept_request {
     wall_ms at;
 };
 struct refused_window {
-    struct lock lock; /* guards the list. Rank: 1, nothing is taken below it */
+    struct lock lock;                  /* guards the list. Rank: 1, nothing is taken below it */
     struct kept_request *first, *last; /* in the order of arrival */
     struct map64 newest;               /* request of each sender that has any */
     size_t bytes;
@@ -28,11 +28,12 @@ struct refused_window {
 };
 void refused_window_init(struct refused_window *w, int64_t keep_ms);
 void refused_window_deinit(struct refused_window *w);
-void refused_window_add(struct refused_window *w, struct str cluster, struct str replica, enum write_version version, struct str message,
-                        wall_ms now);
+void refused_window_add(struct refused_window *w, struct str cluster, struct str replica,
+                        enum write_version version, struct str message, wall_ms now);
 /* The requests of a replica that is elected now, the oldest first; the caller frees each. Cheap if it has none; else
  * those of the others of its cluster go. */
-struct kept_request *refused_window_take(struct refused_window *w, struct str cluster, struct str replica, wall_ms now);
+struct kept_request *refused_window_take(struct refused_window *w, struct str cluster,
+                                         struct str replica, wall_ms now);
 void kept_request_free(struct kept_request *k);
 
 #endif

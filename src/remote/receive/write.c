@@ -6,8 +6,8 @@
  *     was valid when it was learned. */
 #include "base/mem.h"
 #include "base/utf8.h"
-#include "remote/receive/families_int.h"
 #include "remote/receive/batch_int.h"
+#include "remote/receive/families_int.h"
 #include "remote/receive/known_int.h"
 #include "remote/receive/receiver_int.h"
 #include "remote/receive/window_int.h"
@@ -58,20 +58,23 @@ struct request {
     size_t symbols_count;
     bool has_families;
     struct str dropped_label; /* of the replica; empty: none */
-    struct in_series *group; /* GROUP, n of them in use, and what is known of each */
+    struct in_series *group;  /* GROUP, n of them in use, and what is known of each */
     struct known_item *known;
     size_t n;
     struct buf key;
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(COUNTER, struct receive_stats, samples, "tocsin_remote_received_samples_total", "Float samples that the remote write receiver stored."),
+    METRIC(COUNTER, struct receive_stats, samples, "tocsin_remote_received_samples_total",
+           "Float samples that the remote write receiver stored."),
     METRIC(COUNTER, struct receive_stats, histograms, "tocsin_remote_received_histograms_total",
            "Native histogram samples that the remote write receiver stored."),
     METRIC(COUNTER, struct receive_stats, exemplars, "tocsin_remote_received_exemplars_total",
            "Exemplars that the remote write receiver stored."),
-    METRIC(COUNTER, struct receive_stats, invalid, "prometheus_api_remote_write_invalid_labels_samples_total",
-           "Samples that the remote write receiver rejected because their series had invalid labels."),
+    METRIC(
+        COUNTER, struct receive_stats, invalid,
+        "prometheus_api_remote_write_invalid_labels_samples_total",
+        "Samples that the remote write receiver rejected because their series had invalid labels."),
 };
 
 static bool damaged(struct request *q)
@@ -183,8 +186,10 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
     }
     for (size_t i = 0; next_ref(&packed, &ref); i++) {
         if (i % 2 && (name >= q->symbols_count || ref >= q->symbols_count)) {
-            buf_printf(why, "labelRefs %" PRIu64 " (name) = %" PRIu64 " (value) outside of symbols table (size %zu)", name, ref,
-                       q->symbols_count);
+            buf_printf(why,
+                       "labelRefs %" PRIu64 " (name) = %" PRIu64
+                       " (value) outside of symbols table (size %zu)",
+                       name, ref, q->symbols_count);
             return true;
         }
         name = ref;
@@ -225,14 +230,17 @@ static struct series_metadata metadata_of(const struct request *q, const struct 
     struct metadata_refs m = read_metadata(s->metadata);
     if (s->metadata.n == 0)
         return (struct series_metadata){ .help = STR_EMPTY, .unit = STR_EMPTY };
-    return (struct series_metadata){ .type = m.type <= SERIES_STATESET ? (enum series_type)m.type : SERIES_UNKNOWN,
-                                     .help = q->symbols[m.help], .unit = q->symbols[m.unit] };
+    return (struct series_metadata){ .type = m.type <= SERIES_STATESET ? (enum series_type)m.type
+                                                                       : SERIES_UNKNOWN,
+                                     .help = q->symbols[m.help],
+                                     .unit = q->symbols[m.unit] };
 }
 
 static void add_type_and_unit(struct request *q, const struct in_series *s, size_t *n)
 {
     struct series_metadata m = metadata_of(q, s);
-    if (!q->r->o.type_and_unit || (m.type == SERIES_UNKNOWN && m.unit.n == 0) || *n + 2 > REMOTE_LABELS_MAX)
+    if (!q->r->o.type_and_unit || (m.type == SERIES_UNKNOWN && m.unit.n == 0) ||
+        *n + 2 > REMOTE_LABELS_MAX)
         return;
     *n = without_label(q->labels, *n, STR("__type__"));
     *n = without_label(q->labels, *n, STR("__unit__"));
@@ -270,7 +278,8 @@ static void sort(struct label *v, size_t n)
 static bool read_labels(struct request *q, const struct in_series *s, struct labels *out)
 {
     size_t n = 0, kept = 0;
-    if (!(q->version == WRITE_V1 ? read_labels_v1(q, s->labels, &n) : read_labels_v2(q, s->labels, &n)))
+    if (!(q->version == WRITE_V1 ? read_labels_v1(q, s->labels, &n)
+                                 : read_labels_v2(q, s->labels, &n)))
         return false;
     if (q->version == WRITE_V2)
         add_type_and_unit(q, s, &n);
@@ -293,9 +302,12 @@ static bool read_labels(struct request *q, const struct in_series *s, struct lab
     if (q->version == WRITE_V2) {
         struct str text = in_batch_show(&q->in, *out);
         if (!valid)
-            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s", STR_ARG(text));
+            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s",
+                                   STR_ARG(text));
         else
-            (void)in_batch_problem(&q->in, 400, "invalid labels for series, labels %.*s, duplicated label %.*s", STR_ARG(text), STR_ARG(twice));
+            (void)in_batch_problem(&q->in, 400,
+                                   "invalid labels for series, labels %.*s, duplicated label %.*s",
+                                   STR_ARG(text), STR_ARG(twice));
     }
     return false;
 }
@@ -323,8 +335,10 @@ static bool append_float(struct taking *t, int64_t start, int64_t at, double val
 {
     struct in_batch *in = &t->q->in;
     struct known_item *k = t->s->known;
-    enum append_status status = in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
-    if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) { /* the store has dropped it meanwhile */
+    enum append_status status =
+        in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
+    if (status == APPEND_UNKNOWN_SERIES &&
+        t->labels.n == 0) { /* the store has dropped it meanwhile */
         if (!need_labels(t))
             return false;
         k->ref = 0;
@@ -376,7 +390,8 @@ static bool take_histogram(struct taking *t, struct str message)
 }
 
 /* Labels of an exemplar; false: they are no labels. */
-static bool exemplar_labels(struct taking *t, struct str message, struct label *v, size_t *n, struct buf *why)
+static bool exemplar_labels(struct taking *t, struct str message, struct label *v, size_t *n,
+                            struct buf *why)
 {
     struct request *q = t->q;
     struct pb_reader pb;
@@ -384,7 +399,8 @@ static bool exemplar_labels(struct taking *t, struct str message, struct label *
     uint64_t name, value;
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f))
-        if (q->version == WRITE_V1 && f.number == 1 && f.type == PB_LEN && (*n == REMOTE_LABELS_MAX / 8 || !read_label_v1(f.bytes, &v[(*n)++])))
+        if (q->version == WRITE_V1 && f.number == 1 && f.type == PB_LEN &&
+            (*n == REMOTE_LABELS_MAX / 8 || !read_label_v1(f.bytes, &v[(*n)++])))
             return false;
     if (pb.failed || q->version == WRITE_V1)
         return !pb.failed;
@@ -413,7 +429,8 @@ static bool take_exemplar(struct taking *t, struct str message)
         bool go_on = true;
         if (why.n) {
             struct str text = in_batch_show(&q->in, t->labels);
-            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s", STR_ARG(text), STR_ARG(buf_view(&why)));
+            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s",
+                                     STR_ARG(text), STR_ARG(buf_view(&why)));
         }
         buf_deinit(&why);
         return go_on;
@@ -428,7 +445,9 @@ static bool take_exemplar(struct taking *t, struct str message)
     if (!in_batch_spend_labels(&q->in, (struct labels){ labels, n }))
         return false;
     e.labels = labels_normalize(labels, n);
-    enum append_status status = e.t > q->in.latest ? APPEND_OUT_OF_BOUNDS : append_exemplar(q->in.appender, t->s->known->ref, &e);
+    enum append_status status = e.t > q->in.latest
+                                    ? APPEND_OUT_OF_BOUNDS
+                                    : append_exemplar(q->in.appender, t->s->known->ref, &e);
     q->in.written[WRITE_EXEMPLARS] += status == APPEND_OK;
     return q->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER || refused(t, status);
 }
@@ -442,20 +461,24 @@ static bool find_alone(struct taking *t)
     if (t->q->version == WRITE_V1 || (t->s->exemplars && t->s->known->ref))
         return t->s->known->ref != 0;
     struct str text = in_batch_show(&t->q->in, t->labels);
-    (void)in_batch_problem(&t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s", STR_ARG(text));
+    (void)in_batch_problem(
+        &t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s",
+        STR_ARG(text));
     return false;
 }
 
 static void keep_metadata(struct taking *t)
 {
     const struct series_metadata m = metadata_of(t->q, t->s);
-    if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) && utf8_valid(m.help) && utf8_valid(m.unit))
+    if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) &&
+        utf8_valid(m.help) && utf8_valid(m.unit))
         append_metadata(t->q->in.appender, t->s->known->ref, &m);
 }
 
 static void take_series(struct request *q, struct in_series *s)
 {
-    const uint32_t histograms = q->version == WRITE_V1 ? 4 : 3, exemplars = q->version == WRITE_V1 ? 3 : 4;
+    const uint32_t histograms = q->version == WRITE_V1 ? 4 : 3,
+                   exemplars = q->version == WRITE_V1 ? 3 : 4;
     struct taking t = { .q = q, .s = s };
     struct pb_reader pb;
     struct pb_field f;
@@ -489,7 +512,8 @@ static void take_series(struct request *q, struct in_series *s)
 
 static void hash_key(const struct request *q, struct in_series *s, struct str what)
 {
-    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0) : 0); /* the same labels, another series */
+    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0)
+                                                       : 0); /* the same labels, another series */
     s->known->key = (struct known_key){ str_hash(what, seed), str_hash(what, ~seed) };
 }
 
@@ -501,10 +525,14 @@ static void tell_refs(struct request *q, const struct in_series *s, struct metad
     write_refs(&refs, s->labels);
     if (refs_are_bad(q, s->labels, &why)) {
         counter_add_shared(&q->r->stats.invalid, s->values);
-        (void)in_batch_problem(&q->in, 400, "parsing labels for series %.*s: %.*s", STR_ARG(buf_view(&refs)), STR_ARG(buf_view(&why)));
+        (void)in_batch_problem(&q->in, 400, "parsing labels for series %.*s: %.*s",
+                               STR_ARG(buf_view(&refs)), STR_ARG(buf_view(&why)));
     } else {
-        (void)in_batch_problem(&q->in, 400, "parsing metadata for series %.*s: metadata %s %" PRIu64 " outside of symbols table (size %zu)",
-                             STR_ARG(buf_view(&refs)), help ? "help_ref" : "unit_ref", help ? m.help : m.unit, q->symbols_count);
+        (void)in_batch_problem(&q->in, 400,
+                               "parsing metadata for series %.*s: metadata %s %" PRIu64
+                               " outside of symbols table (size %zu)",
+                               STR_ARG(buf_view(&refs)), help ? "help_ref" : "unit_ref",
+                               help ? m.help : m.unit, q->symbols_count);
     }
     buf_deinit(&refs);
     buf_deinit(&why);
@@ -524,7 +552,8 @@ static bool hash_refs(struct request *q, struct in_series *s)
         if (known)
             buf_append(&q->key, &q->hashes[ref], sizeof *q->hashes);
     }
-    if (!known || failed || n % 2 || (s->metadata.n && (m.help >= q->symbols_count || m.unit >= q->symbols_count))) {
+    if (!known || failed || n % 2 ||
+        (s->metadata.n && (m.help >= q->symbols_count || m.unit >= q->symbols_count))) {
         tell_refs(q, s, m);
         return false;
     }
@@ -542,7 +571,8 @@ static size_t short_labels(struct str message)
 {
     const uint8_t *p = (const uint8_t *)message.p;
     size_t at = 0;
-    while (at + 2 <= message.n && p[at] == (1 << 3 | PB_LEN) && p[at + 1] < 0x80 && at + 2 + p[at + 1] <= message.n)
+    while (at + 2 <= message.n && p[at] == (1 << 3 | PB_LEN) && p[at + 1] < 0x80 &&
+           at + 2 + p[at + 1] <= message.n)
         at += 2 + (size_t)p[at + 1];
     return at;
 }
@@ -560,7 +590,8 @@ static bool read_plain(struct in_series *s)
         s->v = f64_from_bits(get_le64(p + at + 1));
         at += 9;
     }
-    if (p[at++] != (2 << 3 | PB_VARINT) || uvarint_read(str_of(s->rest.p + at, n - at), &t) != n - at)
+    if (p[at++] != (2 << 3 | PB_VARINT) ||
+        uvarint_read(str_of(s->rest.p + at, n - at), &t) != n - at)
         return false;
     s->t = (int64_t)t;
     s->values = 1;
@@ -585,8 +616,10 @@ static bool split(struct request *q, struct str message, struct in_series *s)
     pb_reader_init(&pb, s->rest);
     while (pb_next(&pb, &f)) {
         if (f.number == 1) {
-            scattered = scattered || s->values + s->exemplars || f.type != PB_LEN || (q->version == WRITE_V2 && s->labels.n);
-            s->labels = q->version == WRITE_V1 ? str_of(message.p, (size_t)(pb.rest.p - message.p)) : f.bytes;
+            scattered = scattered || s->values + s->exemplars || f.type != PB_LEN ||
+                        (q->version == WRITE_V2 && s->labels.n);
+            s->labels = q->version == WRITE_V1 ? str_of(message.p, (size_t)(pb.rest.p - message.p))
+                                               : f.bytes;
             s->rest = pb.rest;
         } else if (f.number == 5 && q->version == WRITE_V2) {
             s->metadata = f.bytes;
@@ -632,7 +665,8 @@ static void add_series(struct request *q, struct str message)
 /* All that the request has, as if it had been written. */
 static void count_all(struct request *q, struct str message, struct write_answer *out)
 {
-    const uint32_t series = q->version == WRITE_V1 ? 1 : 5, histograms = q->version == WRITE_V1 ? 4 : 3;
+    const uint32_t series = q->version == WRITE_V1 ? 1 : 5,
+                   histograms = q->version == WRITE_V1 ? 4 : 3;
     struct pb_reader pb, one;
     struct pb_field f;
     pb_reader_init(&pb, message);
@@ -641,7 +675,9 @@ static void count_all(struct request *q, struct str message, struct write_answer
         while (pb_next(&one, &f)) {
             if (f.number < 2 || f.number > 4 || f.type != PB_LEN)
                 continue;
-            enum write_kind kind = f.number == 2 ? WRITE_SAMPLES : f.number == histograms ? WRITE_HISTOGRAMS : WRITE_EXEMPLARS;
+            enum write_kind kind = f.number == 2            ? WRITE_SAMPLES
+                                   : f.number == histograms ? WRITE_HISTOGRAMS
+                                                            : WRITE_EXEMPLARS;
             out->written[kind]++;
         }
     }
@@ -658,7 +694,9 @@ static void fill_gap(struct request *now, struct str cluster, struct str replica
     struct kept_request *k = refused_window_take(&now->r->refused, cluster, replica, now->now);
     while (k) {
         struct kept_request *next = k->next;
-        struct request q = { .r = now->r, .version = k->version, .now = now->now, .dropped_label = now->dropped_label };
+        struct request q = {
+            .r = now->r, .version = k->version, .now = now->now, .dropped_label = now->dropped_label
+        };
         struct write_answer out;
         struct arena a;
         struct buf message = { 0 };
@@ -725,7 +763,8 @@ static bool is_elected(struct request *q, struct str message, struct write_answe
     pb_reader_init(&pb, message);
     if (!o->elect || !next_series(q, &pb, &first))
         return true;
-    struct str cluster = label_of(q, &first, o->cluster_label), replica = STR_EMPTY, name = STR_EMPTY;
+    struct str cluster = label_of(q, &first, o->cluster_label), replica = STR_EMPTY,
+               name = STR_EMPTY;
     for (size_t i = 0; replica.n == 0 && i < o->replica_labels.n; i++) {
         name = o->replica_labels.v[i];
         replica = label_of(q, &first, name);
@@ -737,7 +776,9 @@ static bool is_elected(struct request *q, struct str message, struct write_answe
     if (taken && o->refused_keep_ms)
         fill_gap(q, cluster, replica);
     if (taken) {
-        q->in.partial |= q->in.status == 0; /* as Mimir: what overlaps with the replica before is no reason to lose the rest */
+        q->in.partial |=
+            q->in.status ==
+            0; /* as Mimir: what overlaps with the replica before is no reason to lose the rest */
         return true;
     }
     out->status = verdict.status;
@@ -769,7 +810,8 @@ static void read_symbols(struct request *q, struct str message)
 static void prepare(struct request *q, struct str message)
 {
     q->in.skips_giants = true;
-    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *q->labels); /* not zeroed: mostly not used at all */
+    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX,
+                                  sizeof *q->labels); /* not zeroed: mostly not used at all */
     q->group = arena_alloc_array(q->arena, GROUP, sizeof *q->group);
     q->known = arena_alloc_array(q->arena, GROUP, sizeof *q->known);
     if (q->version == WRITE_V2)
@@ -797,8 +839,8 @@ static void write_all(struct request *q, struct str message, struct write_answer
     receiver_count(q->r, out);
 }
 
-void receiver_write(struct receiver *r, enum write_version version, struct arena *a, struct str message, wall_ms now,
-                    struct write_answer *out)
+void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
+                    struct str message, wall_ms now, struct write_answer *out)
 {
     struct request q = { .r = r, .version = version, .arena = a, .now = now };
     struct write_answer nothing;

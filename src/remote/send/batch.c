@@ -5,8 +5,8 @@
 #include "remote/histogram.h"
 #include "wire/pb.h"
 
-#define KEEP_BYTES (1u << 20) /* what a batch may keep for the next time */
-#define AHEAD_BYTES 1024      /* series that were made together lie together */
+#define KEEP_BYTES  (1u << 20) /* what a batch may keep for the next time */
+#define AHEAD_BYTES 1024       /* series that were made together lie together */
 
 struct out_batch *out_batch_new(void)
 {
@@ -28,7 +28,8 @@ void out_batch_grow(struct out_batch *b, size_t extra)
     b->v = mem_realloc_array(b->v, b->capacity, sizeof *b->v);
 }
 
-size_t out_batch_floats(struct out_batch *b, struct series_table *series, const struct tail_sample *v, size_t n, int64_t t)
+size_t out_batch_floats(struct out_batch *b, struct series_table *series,
+                        const struct tail_sample *v, size_t n, int64_t t)
 {
     const uint32_t number = b->number;
     bool dropped, repeats = b->repeats;
@@ -53,8 +54,8 @@ size_t out_batch_floats(struct out_batch *b, struct series_table *series, const 
 
 /* ---- histograms ---- */
 
-void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, const struct int_histogram *h,
-                         const struct float_histogram *fh)
+void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t,
+                         const struct int_histogram *h, const struct float_histogram *fh)
 {
     struct out_item *i = out_batch_add(b, s, t, OUT_HISTOGRAM);
     i->u.bytes.at = u32_from_size(b->bytes.n);

@@ -20,7 +20,7 @@ struct out_item {
     } u;
     uint32_t next; /* of the same series, + 1; while a message is written */
     uint8_t kind;
-    bool follows;  /* not the first of its series in the message, or left out of it */
+    bool follows; /* not the first of its series in the message, or left out of it */
 };
 
 /* An item among all that a far end is fed with: the record of the log and its number in it. */
@@ -40,8 +40,8 @@ struct out_batch {
     size_t n, capacity;
     size_t samples, histograms; /* samples: floats and histograms */
     uint32_t number;            /* among those of its far end */
-    bool repeats;               /* a series has more than one item, or they were chained all the same */
-    int64_t highest, lowest;    /* of the items' times */
+    bool repeats; /* a series has more than one item, or they were chained all the same */
+    int64_t highest, lowest; /* of the items' times */
     struct buf bytes;
     struct item_place first, end; /* of what is in it, and behind it */
     mono_ms opened;
@@ -50,7 +50,8 @@ struct out_batch *out_batch_new(void);
 void out_batch_free(struct out_batch *b);
 
 void out_batch_grow(struct out_batch *b, size_t extra);
-static inline struct out_item *out_batch_add(struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
+static inline struct out_item *out_batch_add(struct out_batch *b, struct out_series *s, int64_t t,
+                                             enum out_kind kind)
 {
     if (UNLIKELY(b->n == b->capacity))
         out_batch_grow(b, 1);
@@ -68,9 +69,10 @@ static inline void out_batch_float(struct out_batch *b, struct out_series *s, in
     out_batch_add(b, s, t, OUT_FLOAT)->u.v = v;
 }
 /* As many of the n samples as are at t, the time of the last item, and of series that the table has, with no exemplar waiting; returns how many. */
-size_t out_batch_floats(struct out_batch *b, struct series_table *series, const struct tail_sample *v, size_t n, int64_t t);
-void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, const struct int_histogram *h,
-                         const struct float_histogram *fh);
+size_t out_batch_floats(struct out_batch *b, struct series_table *series,
+                        const struct tail_sample *v, size_t n, int64_t t);
+void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t,
+                         const struct int_histogram *h, const struct float_histogram *fh);
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded);
 /* An Exemplar of version 1.0. */
 void out_exemplar_write(struct buf *b, const struct exemplar *e);
@@ -90,25 +92,25 @@ static inline uint64_t out_counts_all(const struct out_counts *c)
 
 struct message_writer { /* zero-initialised, but for texts; used again and again */
     struct symtab *texts;
-    struct buf plain;       /* the message */
+    struct buf plain;           /* the message */
     struct message_part *parts; /* of version 1.0 */
     size_t parts_capacity;
     /* Of version 2.0: its table of symbols. */
     struct buf series;
-    struct map symbols;     /* text -> number + 1 */
-    uint32_t stamp;         /* counts messages */
-    struct written_label {  /* what the message with this stamp has of a label */
+    struct map symbols;    /* text -> number + 1 */
+    uint32_t stamp;        /* counts messages */
+    struct written_label { /* what the message with this stamp has of a label */
         uint32_t stamp;
         uint32_t part;        /* 1.0: the last one that it is */
         uint32_t name, value; /* 2.0: its symbols */
-    } *of_label;            /* by sym */
+    } *of_label;              /* by sym */
     size_t of_label_count;
 };
 void message_writer_deinit(struct message_writer *w);
 
 struct message_request {
     struct out_batch *batch;
-    int64_t oldest;               /* what is older is left out; INT64_MIN: nothing is */
+    int64_t oldest;                /* what is older is left out; INT64_MIN: nothing is */
     struct family_table *families; /* of version 2.0: for series of which the log told nothing */
 };
 struct message_result {
@@ -116,7 +118,9 @@ struct message_result {
     int64_t highest, lowest; /* times of what was sent */
 };
 /* Snappy, into `out`, which is emptied before. */
-void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out, struct message_result *r);
-void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out, struct message_result *r);
+void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out,
+                      struct message_result *r);
+void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out,
+                      struct message_result *r);
 
 #endif

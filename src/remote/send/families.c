@@ -25,7 +25,8 @@ void family_table_deinit(struct family_table *t)
     drop_all(t, &t->next);
 }
 
-void family_table_add(struct family_table *t, struct str name, enum series_type type, struct str help, struct str unit)
+void family_table_add(struct family_table *t, struct str name, enum series_type type,
+                      struct str help, struct str unit)
 {
     if (name.n == 0 || map_get(&t->next, name))
         return;
@@ -53,7 +54,8 @@ void family_table_end(struct family_table *t)
 {
     if (!is_same(t) || t->generation == 0)
         t->generation = t->generation + 1 == OUT_TOLD ? 1 : t->generation + 1;
-    ASSERT(t->generation > 0 && t->generation < OUT_TOLD); /* what out_series.looked_up can tell apart */
+    ASSERT(t->generation > 0 &&
+           t->generation < OUT_TOLD); /* what out_series.looked_up can tell apart */
     drop_all(t, &t->now);
     t->now = t->next;
     t->next = (struct map){ 0 };
@@ -63,8 +65,10 @@ void family_table_end(struct family_table *t)
 /* The family of a metric: its name, or without what types add to it. */
 static const struct family *find(const struct family_table *t, struct str metric)
 {
-    static const struct str endings[] = { STR_INIT("_total"), STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum"),
-                                          STR_INIT("_info"),  STR_INIT("_created"), STR_INIT("_gcount"), STR_INIT("_gsum") };
+    static const struct str endings[] = { STR_INIT("_total"),  STR_INIT("_bucket"),
+                                          STR_INIT("_count"),  STR_INIT("_sum"),
+                                          STR_INIT("_info"),   STR_INIT("_created"),
+                                          STR_INIT("_gcount"), STR_INIT("_gsum") };
     const struct family *f = map_get(&t->now, metric);
     for (size_t i = 0; !f && i < ARRAY_LEN(endings); i++)
         if (str_ends(metric, endings[i]))

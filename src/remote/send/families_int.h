@@ -25,7 +25,8 @@ void family_table_init(struct family_table *t, struct symtab *texts);
 void family_table_deinit(struct family_table *t);
 
 /* Told anew: all that is there, then end. The first of a name counts. */
-void family_table_add(struct family_table *t, struct str name, enum series_type type, struct str help, struct str unit);
+void family_table_add(struct family_table *t, struct str name, enum series_type type,
+                      struct str help, struct str unit);
 void family_table_end(struct family_table *t);
 
 /* Fills in the series' metadata, unless the log told them. */

@@ -42,7 +42,7 @@ struct shard {
     struct far_end *to;
     size_t number;
     struct out_batch *first, *last, *sending;
-    size_t batches; /* first .. last */
+    size_t batches;                /* first .. last */
     struct message_result message; /* of what is being sent */
     struct post post;
     void *owner; /* of post.config */
@@ -94,10 +94,12 @@ struct far_end {
 
 /* It goes on from `before`; without shards there, from the end of the log. `path` is that of its file. The caller has checked the
  * configuration. */
-struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_config *c, struct labels external, void *owner,
-                            struct str name, struct str hash, struct str path, struct progress *before);
+struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_config *c,
+                            struct labels external, void *owner, struct str name, struct str hash,
+                            struct str path, struct progress *before);
 /* The same configuration in new memory: secrets may differ. */
-void far_end_configure(struct far_end *f, const struct remote_write_config *c, struct labels external, void *owner);
+void far_end_configure(struct far_end *f, const struct remote_write_config *c,
+                       struct labels external, void *owner);
 void far_end_free(struct far_end *f);
 void far_end_pump(struct far_end *f); /* there may be something to read */
 void far_end_look(struct far_end *f); /* every SHARDING_LOOK_MS */
@@ -107,7 +109,8 @@ struct str far_end_shown_url(struct str url); /* without its password; the calle
 
 /* ---- shard_io.c ---- */
 
-void shards_make(struct far_end *f, size_t n, const struct progress *before); /* before: what the file said; may be NULL */
+void shards_make(struct far_end *f, size_t n,
+                 const struct progress *before); /* before: what the file said; may be NULL */
 void shards_free(struct far_end *f);
 bool shards_idle(const struct far_end *f); /* nothing waits, nothing is on its way */
 /* Sends what is due, arms the timer for what will be, and shows how much waits. */
@@ -115,16 +118,19 @@ void shards_go(struct far_end *f);
 void shards_configure(struct far_end *f); /* after far_end_configure() */
 static inline struct shard *shard_of(const struct far_end *f, const struct out_series *s)
 {
-    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count : 0]; /* spares most far ends the division */
+    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count
+                                         : 0]; /* spares most far ends the division */
 }
-struct out_batch *shard_waiting_with(const struct far_end *f, const struct out_series *s); /* its newest sample; NULL: that has left */
-void shards_hold(const struct far_end *f, uint32_t segment);                               /* out_batch_hold() */
+struct out_batch *shard_waiting_with(
+    const struct far_end *f,
+    const struct out_series *s); /* its newest sample; NULL: that has left */
+void shards_hold(const struct far_end *f, uint32_t segment); /* out_batch_hold() */
 /* The batch that the item at `place` goes to; NULL: the shard is full. */
 struct out_batch *shard_room(struct shard *s, struct item_place place);
 struct item_place far_end_place(const struct far_end *f); /* where reading goes on */
 struct shard_progress shard_progress_of(const struct shard *s);
 struct progress far_end_progress(const struct far_end *f); /* the caller's */
-void far_end_save(struct far_end *f);       /* the whole file */
+void far_end_save(struct far_end *f);                      /* the whole file */
 /* The post goes by the configuration that is in force from now on; *owner holds a reference of it. */
 void far_end_adopt(const struct far_end *f, struct post *p, void **owner);
 void far_end_note(const struct far_end *f); /* all places, into the file that is there */

@@ -7,8 +7,8 @@
 #include "http/url.h"
 #include "io/clock_io.h"
 
-#define TURN_RECORDS 256   /* read before others have their turn */
-#define TURN_ITEMS   50000
+#define TURN_RECORDS  256 /* read before others have their turn */
+#define TURN_ITEMS    50000
 #define TAIL_AGAIN_MS 5000
 #define HORIZON_MS    (20 * 60 * 1000)
 
@@ -28,7 +28,8 @@ static void drop(struct far_end *f, enum out_kind kind, enum far_drop why)
 }
 
 /* The series of an item that is to be sent; NULL: it is not. */
-static inline struct out_series *find(struct far_end *f, uint64_t ref, int64_t t, enum out_kind kind)
+static inline struct out_series *find(struct far_end *f, uint64_t ref, int64_t t,
+                                      enum out_kind kind)
 {
     bool dropped;
     int64_t limit = f->config->queue.sample_age_limit_ms;
@@ -51,7 +52,8 @@ static bool move_horizon(struct far_end *f, int64_t t)
 }
 
 /* The batch for a sample of s. *go_on false: it has to wait. NULL otherwise: an earlier process has sent it. */
-static inline struct out_batch *batch_for(struct far_end *f, const struct out_series *s, int64_t t, bool *go_on)
+static inline struct out_batch *batch_for(struct far_end *f, const struct out_series *s, int64_t t,
+                                          bool *go_on)
 {
     struct shard *sh = shard_of(f, s);
     struct out_batch *b = sh->last;
@@ -71,7 +73,8 @@ static inline struct out_batch *batch_for(struct far_end *f, const struct out_se
     return b;
 }
 
-static inline void added(struct far_end *f, struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
+static inline void added(struct far_end *f, struct out_batch *b, struct out_series *s, int64_t t,
+                         enum out_kind kind)
 {
     f->pending[kind]++;
     f->highest_t = t > f->highest_t ? t : f->highest_t;
@@ -103,7 +106,8 @@ static void take_followers(struct far_end *f)
         tail_place_cmp(b->end.record, f->record.at) != 0 || b->end.index != f->item + 1)
         return;
     const struct tail_sample *last = &f->record.samples[f->item];
-    const size_t room = (size_t)f->config->queue.max_samples_per_send - b->samples, left = f->record.samples_count - f->item - 1;
+    const size_t room = (size_t)f->config->queue.max_samples_per_send - b->samples,
+                 left = f->record.samples_count - f->item - 1;
     const size_t n = out_batch_floats(b, &f->series, last + 1, room < left ? room : left, last->t);
     f->pending[OUT_FLOAT] += n;
     f->item += n;
@@ -179,7 +183,8 @@ static bool take_record(struct far_end *f)
 /* Such as too many open files: it may pass. */
 static void tail_failed(struct far_end *f, const struct err *err)
 {
-    log_error("Remote write cannot read the log, and tries again", LOG_STR("remote_name", f->name), LOG_ERR(err));
+    log_error("Remote write cannot read the log, and tries again", LOG_STR("remote_name", f->name),
+              LOG_ERR(err));
     if (f->tail)
         tail_close(f->tail);
     f->tail = NULL;
@@ -194,12 +199,14 @@ static bool next_record(struct far_end *f)
         tail_failed(f, &err);
         return false;
     }
-    if (tail_place_cmp(f->record.next, f->place) > 0) /* a new tail begins further back, with series only */
+    if (tail_place_cmp(f->record.next, f->place) >
+        0) /* a new tail begins further back, with series only */
         f->place = f->record.next;
     f->item = 0;
     f->has_record = got;
     if (got && f->record.skipped)
-        log_warn("The log was cut before this far end had taken all", LOG_STR("remote_name", f->name), LOG_STR("url", f->url));
+        log_warn("The log was cut before this far end had taken all",
+                 LOG_STR("remote_name", f->name), LOG_STR("url", f->url));
     return got;
 }
 
@@ -279,18 +286,27 @@ void far_end_look(struct far_end *f)
     moving_rate_look(&f->busy);
     gauge_set(f->stats.gauges[FAR_BEHIND_BYTES], f->tail ? (double)tail_behind_bytes(f->tail) : 0);
     const struct sharding_view v = {
-        .shards = f->shards_count, .min = shards_allowed(q->min_shards), .max = shards_allowed(q->max_shards), .in = s->in.rate,
-        .dropped = f->dropped.rate, .sent = f->sent.rate, .busy = f->busy.rate,
-        .behind_s = newest > f->highest_sent_t && f->highest_sent_t ? (double)((newest - f->highest_sent_t) / 1000) : 0,
+        .shards = f->shards_count,
+        .min = shards_allowed(q->min_shards),
+        .max = shards_allowed(q->max_shards),
+        .in = s->in.rate,
+        .dropped = f->dropped.rate,
+        .sent = f->sent.rate,
+        .busy = f->busy.rate,
+        .behind_s = newest > f->highest_sent_t && f->highest_sent_t
+                        ? (double)((newest - f->highest_sent_t) / 1000)
+                        : 0,
     };
     double wanted = -1;
     size_t n = sharding_choose(&v, &wanted);
     n = n < v.min ? v.min : n > v.max ? v.max : n; /* an earlier process may have had others */
     if (wanted >= 0)
         gauge_set(f->stats.gauges[FAR_SHARDS_WANTED], wanted);
-    bool works = mono_before(now, mono_add(f->sent_at, SHARDING_LOOK_MS)) && !mono_before(now, f->no_resharding_until);
+    bool works = mono_before(now, mono_add(f->sent_at, SHARDING_LOOK_MS)) &&
+                 !mono_before(now, f->no_resharding_until);
     if (works && !f->resuming && n != f->shards_count && f->shards_next == f->shards_count) {
-        log_info("Remote storage resharding", LOG_STR("remote_name", f->name), LOG_INT("from", f->shards_count), LOG_INT("to", n));
+        log_info("Remote storage resharding", LOG_STR("remote_name", f->name),
+                 LOG_INT("from", f->shards_count), LOG_INT("to", n));
         f->shards_next = n;
     }
     far_end_note(f);
@@ -356,7 +372,8 @@ static void show_limits(struct far_end *f)
     gauge_set(f->stats.gauges[FAR_MOST_PER_SEND], (double)q->max_samples_per_send);
 }
 
-void far_end_configure(struct far_end *f, const struct remote_write_config *c, struct labels external, void *owner)
+void far_end_configure(struct far_end *f, const struct remote_write_config *c,
+                       struct labels external, void *owner)
 {
     struct remote_sender *s = f->sender;
     struct sign_in *before = f->sign_in;
@@ -376,8 +393,9 @@ void far_end_configure(struct far_end *f, const struct remote_write_config *c, s
         s->o.release(owner_before);
 }
 
-struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_config *c, struct labels external, void *owner,
-                            struct str name, struct str hash, struct str path, struct progress *before)
+struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_config *c,
+                            struct labels external, void *owner, struct str name, struct str hash,
+                            struct str path, struct progress *before)
 {
     struct far_end *f = MEM_NEW(struct far_end);
     f->sender = s;

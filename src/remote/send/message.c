@@ -13,14 +13,14 @@
 #include "wire/snappy.h"
 #include "wire/varint.h"
 
-#define KEEP_BYTES (4u << 20)
-#define AHEAD      8 /* items whose series are being fetched */
+#define KEEP_BYTES  (4u << 20)
+#define AHEAD       8 /* items whose series are being fetched */
 #define PACKED_PART 4 /* of its text: a message that is larger has much that only a search finds */
 
 enum { /* tags of one byte */
-    TAG_SAMPLE = 2 << 3 | PB_LEN,
-    TAG_VALUE = 1 << 3 | PB_I64,
-    TAG_TIME = 2 << 3 | PB_VARINT,
+       TAG_SAMPLE = 2 << 3 | PB_LEN,
+       TAG_VALUE = 1 << 3 | PB_I64,
+       TAG_TIME = 2 << 3 | PB_VARINT,
 };
 
 void message_writer_deinit(struct message_writer *w)
@@ -45,7 +45,8 @@ static void chain(const struct message_request *q, struct message_result *r)
         ASSERT_SLOW(s->item == 0 || (s->item <= i && v[s->item - 1].series == s)); /* ME1 */
         one->next = 0;
         one->follows = true;
-        if (one->kind == OUT_EXEMPLAR ? s->item == 0 : one->t < q->oldest) { /* an exemplar goes with its sample */
+        if (one->kind == OUT_EXEMPLAR ? s->item == 0
+                                      : one->t < q->oldest) { /* an exemplar goes with its sample */
             r->too_old.of[one->kind]++;
             continue;
         }
@@ -138,14 +139,18 @@ static inline struct written_label *written(struct message_writer *w, sym label)
     return &w->of_label[label];
 }
 
-static void begin(struct message_writer *w, const struct message_request *q, struct message_result *r)
+static void begin(struct message_writer *w, const struct message_request *q,
+                  struct message_result *r)
 {
     const struct out_batch *b = q->batch;
     if (b->repeats || b->lowest < q->oldest)
         chain(q, r);
     else /* as most are: each item is a chain */
-        *r = (struct message_result){ .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
-                                      .highest = b->highest, .lowest = b->lowest };
+        *r = (struct message_result){
+            .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
+            .highest = b->highest,
+            .lowest = b->lowest
+        };
     ASSERT(out_counts_all(&r->sent) + out_counts_all(&r->too_old) == b->n);
     buf_reset(&w->plain);
     if (++w->stamp == 0) { /* old stamps would be taken for new ones */
@@ -173,14 +178,16 @@ struct message_part {
 #define KEY_SERIES UINT32_C(0x80000000) /* tag and length of a TimeSeries */
 #define KEY_SAMPLE UINT32_C(0xc0000000) /* a Sample up to its value */
 #define HEADS      256
-#define KEY_NONE   0                    /* repeats nothing, and ends every copy that comes to it */
+#define KEY_NONE   0 /* repeats nothing, and ends every copy that comes to it */
 
 struct packing {
     struct packer k;
     struct message_part *parts;
     size_t count;
-    size_t source; /* the part that the open copy would go on with; 0, which is KEY_NONE: there is none */
-    size_t stride; /* so many parts back the last series found most of its labels: pages repeat their label sets metric by metric */
+    size_t
+        source; /* the part that the open copy would go on with; 0, which is KEY_NONE: there is none */
+    size_t
+        stride; /* so many parts back the last series found most of its labels: pages repeat their label sets metric by metric */
     uint32_t *heads; /* HEADS: by length, the part with which such a TimeSeries began */
     /* the last float */
     size_t after_float; /* the part behind it; 0: there was none */
@@ -237,7 +244,8 @@ static inline bool find_label(struct message_writer *w, struct packing *m, sym l
     return true;
 }
 
-static inline void pack_labels(struct message_writer *w, struct packing *m, const sym *label, const sym *end)
+static inline void pack_labels(struct message_writer *w, struct packing *m, const sym *label,
+                               const sym *end)
 {
     size_t longest = 1, stride = m->stride;
     for (;;) {
@@ -278,7 +286,8 @@ static inline void pack_float(struct packing *m, double v, const struct time_fie
         add_part(m, KEY_NONE, 0);
         m->k.at += low;
         if (low + same < sizeof bits)
-            memcpy(packer_literal(&m->k, sizeof bits - low - same), &(uint64_t){ bits >> 8 * low }, sizeof bits);
+            memcpy(packer_literal(&m->k, sizeof bits - low - same), &(uint64_t){ bits >> 8 * low },
+                   sizeof bits);
         else
             same = sizeof bits - low;
         packer_copy(&m->k, m->float_end - time->n - same);
@@ -307,7 +316,8 @@ static char *put_field_head(char *p, unsigned number, size_t n)
 
 static inline void pack_head(struct packing *m, size_t n)
 {
-    const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE, last = m->heads[n % HEADS];
+    const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE,
+                   last = m->heads[n % HEADS];
     m->heads[n % HEADS] = (uint32_t)m->count;
     if (key == KEY_NONE || m->parts[last].key != key)
         put_field_head(pack_new(m, key, field_bytes(n) - n), 1, n);
@@ -315,7 +325,8 @@ static inline void pack_head(struct packing *m, size_t n)
         copy_from(m, last);
 }
 
-static inline void make_room(struct message_writer *w, struct packing *m, struct buf *out, size_t parts, size_t bytes)
+static inline void make_room(struct message_writer *w, struct packing *m, struct buf *out,
+                             size_t parts, size_t bytes)
 {
     size_t room = PACKER_ROOM(bytes + m->k.at - m->k.copy_at);
     if (UNLIKELY(m->count + parts > w->parts_capacity)) {
@@ -329,14 +340,16 @@ static inline void make_room(struct message_writer *w, struct packing *m, struct
     }
 }
 
-static inline void pack_series(struct message_writer *w, struct packing *m, const struct out_batch *b, const struct out_item *first,
+static inline void pack_series(struct message_writer *w, struct packing *m,
+                               const struct out_batch *b, const struct out_item *first,
                                struct time_field *time, struct buf *out)
 {
     struct out_series *s = first->series;
     size_t n = s->labels_bytes, parts = 1 + (size_t)s->labels_count;
     s->item = 0;
     for (const struct out_item *i = first; i; i = next_of(b, i), parts += 2)
-        n += i->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, i->t)) : field_bytes(i->u.bytes.n);
+        n += i->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, i->t))
+                                  : field_bytes(i->u.bytes.n);
     make_room(w, m, out, parts, n);
     pack_head(m, n);
     pack_labels(w, m, s->labels, s->labels + s->labels_count);
@@ -347,7 +360,9 @@ static inline void pack_series(struct message_writer *w, struct packing *m, cons
             continue;
         }
         struct str bytes = bytes_of(b, i);
-        memcpy(put_field_head(pack_new(m, KEY_NONE, field_bytes(bytes.n)), i->kind == OUT_HISTOGRAM ? 4 : 3, bytes.n), bytes.p, bytes.n);
+        memcpy(put_field_head(pack_new(m, KEY_NONE, field_bytes(bytes.n)),
+                              i->kind == OUT_HISTOGRAM ? 4 : 3, bytes.n),
+               bytes.p, bytes.n);
     }
 }
 
@@ -445,7 +460,8 @@ static void write_metadata_v2(struct message_writer *w, sym metadata)
     pb_end(&w->series, at);
 }
 
-static void write_series_v2(struct message_writer *w, const struct message_request *q, const struct out_item *first, struct time_field *time)
+static void write_series_v2(struct message_writer *w, const struct message_request *q,
+                            const struct out_item *first, struct time_field *time)
 {
     struct buf *b = &w->series;
     struct out_series *s = first->series;
@@ -461,7 +477,9 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
         ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
         if (i->kind == OUT_FLOAT) {
             buf_reserve(b, SAMPLE_BYTES_MAX);
-            b->n = (size_t)(put_sample_rest(put_sample_head(b->p + b->n, time_field_of(time, i->t)), i->u.v, time) - b->p);
+            b->n = (size_t)(put_sample_rest(put_sample_head(b->p + b->n, time_field_of(time, i->t)),
+                                            i->u.v, time) -
+                            b->p);
         } else if (i->kind == OUT_HISTOGRAM) {
             pb_write_str(b, 3, bytes_of(q->batch, i));
         } else {
@@ -475,7 +493,8 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
     pb_end(b, at);
 }
 
-void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out, struct message_result *r)
+void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out,
+                      struct message_result *r)
 {
     struct time_field time = { 0 };
     begin(w, q, r);

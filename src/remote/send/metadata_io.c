@@ -13,7 +13,8 @@ static bool write_message(struct far_end *f)
     struct buf b = { 0 };
     size_t most = (size_t)f->config->metadata.max_samples_per_send;
     f->metadata_count = 0;
-    while (f->metadata_count < (most ? most : 1) && (m = map_next(&s->families.now, &f->metadata_cursor)) != NULL) {
+    while (f->metadata_count < (most ? most : 1) &&
+           (m = map_next(&s->families.now, &f->metadata_cursor)) != NULL) {
         const struct series_metadata said = out_metadata_of(s->texts, m->metadata);
         size_t at = pb_begin(&b, 3);
         pb_write_u64(&b, 1, said.type);
@@ -83,12 +84,20 @@ static void tick(void *arg)
 
 void metadata_start(struct far_end *f)
 {
-    f->metadata = (struct post){ .loop = f->sender->o.loop, .client = f->sender->client, .user_agent = f->sender->o.user_agent,
-                                 .sign_in = f->sign_in, .again = again, .renew = renew, .answered = answered, .done = done, .arg = f };
+    f->metadata = (struct post){ .loop = f->sender->o.loop,
+                                 .client = f->sender->client,
+                                 .user_agent = f->sender->o.user_agent,
+                                 .sign_in = f->sign_in,
+                                 .again = again,
+                                 .renew = renew,
+                                 .answered = answered,
+                                 .done = done,
+                                 .arg = f };
     post_init(&f->metadata);
     f->metadata_timer = (struct loop_timer){ .fire = tick, .arg = f };
     if (f->config->metadata.send_interval_ms > 0)
-        loop_timer_every(f->sender->o.loop, &f->metadata_timer, f->config->metadata.send_interval_ms);
+        loop_timer_every(f->sender->o.loop, &f->metadata_timer,
+                         f->config->metadata.send_interval_ms);
 }
 
 void metadata_configure(struct far_end *f)

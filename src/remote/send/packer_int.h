@@ -9,8 +9,9 @@
 #include <stdint.h>
 #include <string.h>
 
-#define PACKER_ROOM(n)  (3 * (n) + 64) /* if copies have two bytes or more, and the open one is counted in n */
-#define PACKER_COPY_MAX 64             /* of one element */
+#define PACKER_ROOM(n)                                                                             \
+    (3 * (n) + 64)         /* if copies have two bytes or more, and the open one is counted in n */
+#define PACKER_COPY_MAX 64 /* of one element */
 
 struct packer {
     char *p;         /* where the next element goes */

@@ -33,7 +33,8 @@ int64_t post_retry_after(struct str value, wall_ms now)
 enum { TOLD_RETRY_AFTER = 3, TOLD };
 static const struct str told[TOLD] = { STR_INIT("X-Prometheus-Remote-Write-Samples-Written"),
                                        STR_INIT("X-Prometheus-Remote-Write-Histograms-Written"),
-                                       STR_INIT("X-Prometheus-Remote-Write-Exemplars-Written"), STR_INIT("Retry-After") };
+                                       STR_INIT("X-Prometheus-Remote-Write-Exemplars-Written"),
+                                       STR_INIT("Retry-After") };
 
 static void send(struct post *p);
 
@@ -76,20 +77,25 @@ static void answered(void *arg, const struct http_result *r)
         return;
     }
     for (size_t i = 0; i < ARRAY_LEN(out.written); i++)
-        out.counted |= num_parse_u64(http_header_get(r->headers, r->headers_count, told[i]), 10, &out.written[i]);
+        out.counted |= num_parse_u64(http_header_get(r->headers, r->headers_count, told[i]), 10,
+                                     &out.written[i]);
     if (r->status / 100 == 2) {
         bool nothing = p->v2 && out.written[0] + out.written[1] + out.written[2] == 0;
         out.end = !nothing ? POST_TAKEN : out.counted ? POST_REFUSED : POST_UNSUPPORTED;
         if (nothing)
             err_set(&out.err, ERR_INVALID, "status %d, but %s", r->status,
-                    out.counted ? "nothing was written" : "what was written is not said: it does not know this version");
+                    out.counted ? "nothing was written"
+                                : "what was written is not said: it does not know this version");
         end(p, &out);
         return;
     }
     struct str text = str_trim(r->body);
-    err_set(&out.err, ERR_INVALID, "server returned HTTP status %.*s: %.*s", STR_ARG(r->status_text), STR_ARG(text));
+    err_set(&out.err, ERR_INVALID, "server returned HTTP status %.*s: %.*s",
+            STR_ARG(r->status_text), STR_ARG(text));
     if (r->status / 100 == 5 || (r->status == 429 && p->config->queue.retry_on_http_429)) {
-        fail(p, &out.err, post_retry_after(http_header_get(r->headers, r->headers_count, told[TOLD_RETRY_AFTER]), clock_wall_ms()));
+        fail(p, &out.err,
+             post_retry_after(http_header_get(r->headers, r->headers_count, told[TOLD_RETRY_AFTER]),
+                              clock_wall_ms()));
         return;
     }
     out.end = p->v2 && r->status == 415 ? POST_UNSUPPORTED : POST_REFUSED;
@@ -125,17 +131,24 @@ static bool line_piece(void *arg, struct str bytes)
     return p->line_bytes.n < ANSWER_BYTES_MAX;
 }
 
-static void line_done(void *arg, enum http_line_end end, const struct http_answer *a, const struct err *why)
+static void line_done(void *arg, enum http_line_end end, const struct http_answer *a,
+                      const struct err *why)
 {
     struct post *p = arg;
     struct http_header headers[TOLD];
-    struct http_result r = { .arrived = a->status != 0, .status = a->status, .headers = headers,
-                             .body = buf_view(&p->line_bytes), .err = *why };
-    const bool for_the_client = end == HTTP_LINE_STALE || end == HTTP_LINE_UNREACHABLE || a->status / 100 == 3 || a->status == 408;
+    struct http_result r = { .arrived = a->status != 0,
+                             .status = a->status,
+                             .headers = headers,
+                             .body = buf_view(&p->line_bytes),
+                             .err = *why };
+    const bool for_the_client = end == HTTP_LINE_STALE || end == HTTP_LINE_UNREACHABLE ||
+                                a->status / 100 == 3 || a->status == 408;
     if (r.arrived) {
         r.status_text = arena_str(&p->arena, http_answer_status_text(buf_view(&a->head)));
         for (size_t i = 0; i < TOLD; i++)
-            headers[r.headers_count++] = (struct http_header){ told[i], arena_str(&p->arena, http_answer_header(a, told[i])) };
+            headers[r.headers_count++] =
+                (struct http_header){ told[i],
+                                      arena_str(&p->arena, http_answer_header(a, told[i])) };
     } else {
         err_wrap(&r.err, "Post \"%.*s\"", STR_ARG(buf_view(&p->line_url)));
     }
@@ -154,9 +167,11 @@ static bool go_by_line(struct post *p, struct http_header *headers)
     static const struct http_line_events events = { .piece = line_piece, .done = line_done };
     struct http_call *c = &p->call;
     size_t n = c->headers_count;
-    bool plain = !c->any_address && c->timeout_ms > 0 && c->body.n <= LINE_BODY_MAX && http_line_serves(c->url, c->config);
+    bool plain = !c->any_address && c->timeout_ms > 0 && c->body.n <= LINE_BODY_MAX &&
+                 http_line_serves(c->url, c->config);
     for (size_t i = 0; i < n; i++)
-        plain = plain && http_header_name_valid(headers[i].name) && http_header_value_valid(headers[i].value);
+        plain = plain && http_header_name_valid(headers[i].name) &&
+                http_header_value_valid(headers[i].value);
     const bool fits = plain && str_eq(c->url, buf_view(&p->line_url));
     if (p->line && !(fits && http_line_is_open(p->line)))
         drop_line(p);
@@ -170,7 +185,8 @@ static bool go_by_line(struct post *p, struct http_header *headers)
         return false;
     }
     headers[n++] = (struct http_header){ STR("User-Agent"), p->user_agent };
-    headers[n++] = (struct http_header){ STR("Content-Length"), arena_printf(&p->arena, "%zu", c->body.n) };
+    headers[n++] =
+        (struct http_header){ STR("Content-Length"), arena_printf(&p->arena, "%zu", c->body.n) };
     http_line_head(&p->line_bytes, c->method, c->url, headers, n);
     buf_str(&p->line_bytes, c->body);
     http_line_ask(p->line, buf_view(&p->line_bytes), c->timeout_ms);
@@ -185,24 +201,37 @@ static void perform(struct post *p)
     const struct remote_write_config *c = p->config;
     size_t n = 0;
     arena_reset(&p->arena);
-    struct http_header *v = arena_alloc_array(&p->arena, HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX, sizeof *v);
+    struct http_header *v =
+        arena_alloc_array(&p->arena, HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX, sizeof *v);
     v[n++] = (struct http_header){ STR("Content-Encoding"), STR("snappy") };
     v[n++] = (struct http_header){ STR("Content-Type"),
-                                   p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2) : STR("application/x-protobuf") };
-    v[n++] = (struct http_header){ STR("X-Prometheus-Remote-Write-Version"), p->v2 ? STR("2.0.0") : STR("0.1.0") };
+                                   p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
+                                         : STR("application/x-protobuf") };
+    v[n++] = (struct http_header){ STR("X-Prometheus-Remote-Write-Version"),
+                                   p->v2 ? STR("2.0.0") : STR("0.1.0") };
     for (size_t i = 0; i < c->headers.n; i++)
         if (!str_eq_nocase(c->headers.v[i].key, STR("Transfer-Encoding"))) /* Go leaves it out */
             v[n++] = (struct http_header){ c->headers.v[i].key, c->headers.v[i].value };
     if (p->sign_in)
         n += sign_in_headers(p->sign_in, &p->arena, c->url, buf_view(&p->body), v, n, v + n);
     if (p->attempt)
-        v[n++] = (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
+        v[n++] =
+            (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
     ASSERT(n + 2 <= HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX); /* for go_by_line() */
-    p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = v, .headers_count = n, .files_share = FILES_SHARE_MAX,
-                                  .body = buf_view(&p->body), .config = &c->http, .timeout_ms = c->timeout_ms,
-                                  .response_bytes_max = ANSWER_BYTES_MAX, .any_address = c->round_robin_dns,
-                                  .new_connection = !p->connected, .reached = &p->reached,
-                                  .done = client_done, .arg = p };
+    p->call = (struct http_call){ .method = STR("POST"),
+                                  .url = c->url,
+                                  .headers = v,
+                                  .headers_count = n,
+                                  .files_share = FILES_SHARE_MAX,
+                                  .body = buf_view(&p->body),
+                                  .config = &c->http,
+                                  .timeout_ms = c->timeout_ms,
+                                  .response_bytes_max = ANSWER_BYTES_MAX,
+                                  .any_address = c->round_robin_dns,
+                                  .new_connection = !p->connected,
+                                  .reached = &p->reached,
+                                  .done = client_done,
+                                  .arg = p };
     p->watch = stopwatch_start();
     if (!go_by_line(p, v))
         http_client_send(p->client, &p->call);

@@ -15,7 +15,7 @@ enum post_end {
     POST_TAKEN,
     POST_REFUSED,
     POST_UNSUPPORTED, /* the far end does not know this version: 415, or an answer as if nothing had been sent */
-    POST_EMPTY,       /* nothing of it is left to be sent */
+    POST_EMPTY, /* nothing of it is left to be sent */
 };
 struct post_result {
     enum post_end end;
@@ -33,8 +33,10 @@ struct post {
     const struct remote_write_config *config;
     struct buf body;
     bool v2;
-    void (*again)(void *arg, const struct err *why, int64_t pause_ms); /* it failed; before the pause */
-    bool (*renew)(void *arg); /* before a repetition: may write the body anew; false: nothing is left */
+    void (*again)(void *arg, const struct err *why,
+                  int64_t pause_ms); /* it failed; before the pause */
+    bool (*renew)(
+        void *arg); /* before a repetition: may write the body anew; false: nothing is left */
     void (*answered)(void *arg, double seconds); /* after each attempt */
     void (*done)(void *arg, const struct post_result *r);
     void *arg;
@@ -43,7 +45,8 @@ struct post {
     struct http_call call;
     struct addr reached;    /* by the client, with the last attempt; no port: not so */
     struct http_line *line; /* to there; NULL: none */
-    struct buf line_url, line_bytes; /* what that was asked for, if a line would do; the request, and then the answer's body */
+    struct buf line_url,
+        line_bytes; /* what that was asked for, if a line would do; the request, and then the answer's body */
     struct loop_timer timer;
     struct sign_in_wait wait;
     struct stopwatch watch;
@@ -52,11 +55,11 @@ struct post {
     bool under_way;
     bool connected; /* the last attempt was answered */
     bool led_away;  /* the client's last answer came by a redirect */
-    bool failing;  /* the last attempt failed and another one follows */
-    bool waiting;  /* for sign_in */
+    bool failing;   /* the last attempt failed and another one follows */
+    bool waiting;   /* for sign_in */
 };
-void post_init(struct post *p);   /* p zeroed; once */
-void post_start(struct post *p);  /* done is never called from within */
+void post_init(struct post *p);  /* p zeroed; once */
+void post_start(struct post *p); /* done is never called from within */
 /* Before the old one is freed. */
 void post_sign_in(struct post *p, struct sign_in *s);
 void post_cancel(struct post *p); /* done is not called; fine if nothing is under way */

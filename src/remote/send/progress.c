@@ -40,7 +40,8 @@ static void put_shard(struct buf *b, const struct shard_progress *s)
 
 static struct item_place get_place(const char *p)
 {
-    return (struct item_place){ .record = { .segment = get_le32(p), .offset = get_le64(p + 8) }, .index = get_le32(p + 4) };
+    return (struct item_place){ .record = { .segment = get_le32(p), .offset = get_le64(p + 8) },
+                                .index = get_le32(p + 4) };
 }
 
 static bool crc_fits(struct str all, size_t n)
@@ -53,7 +54,8 @@ static bool parse(struct str s, struct progress *p)
     if (s.n < HEADER_BYTES || !str_starts(s, STR("tocsinRW")) || !crc_fits(s, HEADER_BYTES - 4))
         return false;
     uint64_t version = get_le32(s.p + 8), shards = get_le32(s.p + 12);
-    if (version != VERSION || shards > PROGRESS_SHARDS_MAX || s.n < HEADER_BYTES + shards * SHARD_BYTES)
+    if (version != VERSION || shards > PROGRESS_SHARDS_MAX ||
+        s.n < HEADER_BYTES + shards * SHARD_BYTES)
         return false;
     *p = (struct progress){ (size_t)shards, mem_alloc_array((size_t)shards, sizeof *p->v) };
     for (size_t i = 0; i < shards; i++) {
@@ -79,9 +81,11 @@ void progress_read(struct fs *fs, struct str path, struct progress *p)
     struct buf b = { 0 };
     struct err err = { 0 };
     *p = (struct progress){ 0 };
-    if (fs_read_file(fs, path, HEADER_BYTES + (size_t)PROGRESS_SHARDS_MAX * SHARD_BYTES, &b, &err)) {
+    if (fs_read_file(fs, path, HEADER_BYTES + (size_t)PROGRESS_SHARDS_MAX * SHARD_BYTES, &b,
+                     &err)) {
         if (!parse(buf_view(&b), p))
-            log_warn("How far remote write had come cannot be read: it begins anew", LOG_STR("file", path));
+            log_warn("How far remote write had come cannot be read: it begins anew",
+                     LOG_STR("file", path));
     } else if (err.code != ERR_NOT_FOUND) {
         log_warn("How far remote write had come cannot be read: it begins anew", LOG_ERR(&err));
     }
@@ -115,12 +119,14 @@ bool progress_save(struct progress_file *f, const struct progress *p, struct err
         put_shard(&b, &p->v[i]);
     ASSERT(b.n == HEADER_BYTES + p->shards * SHARD_BYTES); /* where notes go */
     close_file(f);
-    bool ok = fs_replace_file(f->fs, f->path, buf_view(&b), err) && f->fs->open(f->fs, f->path, FS_WRITE, &f->file, err);
+    bool ok = fs_replace_file(f->fs, f->path, buf_view(&b), err) &&
+              f->fs->open(f->fs, f->path, FS_WRITE, &f->file, err);
     buf_deinit(&b);
     return ok;
 }
 
-bool progress_note(struct progress_file *f, size_t shard, const struct shard_progress *s, struct err *err)
+bool progress_note(struct progress_file *f, size_t shard, const struct shard_progress *s,
+                   struct err *err)
 {
     struct buf b = { 0 };
     if (!f->file)

@@ -34,6 +34,7 @@ void progress_open(struct progress_file *f, struct fs *fs, struct str path);
 void progress_close(struct progress_file *f);
 /* The whole, when the number of shards changes. */
 MUST_CHECK bool progress_save(struct progress_file *f, const struct progress *p, struct err *err);
-MUST_CHECK bool progress_note(struct progress_file *f, size_t shard, const struct shard_progress *s, struct err *err);
+MUST_CHECK bool progress_note(struct progress_file *f, size_t shard, const struct shard_progress *s,
+                              struct err *err);
 
 #endif

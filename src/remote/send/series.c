@@ -74,7 +74,8 @@ static struct out_series *out_series_new(struct series_table *t, struct labels l
     struct labels told;
     struct buf label = { 0 };
     arena_reset(&t->scratch);
-    if (!relabel_apply(t->rules, t->rules_count, labels_with_external(&t->scratch, ls, t->external), &t->scratch, &told) ||
+    if (!relabel_apply(t->rules, t->rules_count, labels_with_external(&t->scratch, ls, t->external),
+                       &t->scratch, &told) ||
         told.n == 0 || told.n > UINT16_MAX)
         return NULL;
     struct out_series *s = mem_alloc(sizeof *s + told.n * sizeof *s->labels);
@@ -143,7 +144,8 @@ void series_table_put(struct series_table *t, const struct tail_series *told, ui
         return;
     }
     if (s) { /* SE3 */
-        void **aside = make_place(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE, t->displaced % SERIES_PAGE);
+        void **aside = make_place(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE,
+                                  t->displaced % SERIES_PAGE);
         ASSERT(!*aside);
         *aside = s;
         t->displaced++;

@@ -12,8 +12,8 @@
 #include "storage/tail.h"
 
 struct out_series {
-    uint64_t hash;    /* of the log's labels, stable over restarts: chooses the shard */
-    sym metadata;     /* out_metadata_intern(), with a reference: told by the log, or looked up by name under `looked_up` */
+    uint64_t hash; /* of the log's labels, stable over restarts: chooses the shard */
+    sym metadata; /* out_metadata_intern(), with a reference: told by the log, or looked up by name under `looked_up` */
     uint32_t segment; /* where the log told it last */
     uint32_t batch;   /* number of the one that has its newest sample */
     uint32_t item;    /* of the message that is being written */
@@ -30,7 +30,8 @@ _Static_assert(sizeof(struct out_series) == 32, "a million of them");
 /* The log numbers its series one after the other, and scrapes repeat that order. */
 #define SERIES_PAGE 32
 struct series_page {
-    void *v[SERIES_PAGE]; /* struct out_series, or with the low bit a mark that relabeling dropped it; NULL: nothing */
+    void *v
+        [SERIES_PAGE]; /* struct out_series, or with the low bit a mark that relabeling dropped it; NULL: nothing */
 };
 
 struct series_table {
@@ -42,7 +43,8 @@ struct series_table {
     struct series_page *page; /* the last one that was asked for, */
     uint64_t page_key;        /* and its key; UINT64_MAX: none */
     uint64_t displaced;       /* series so far that lost their reference to another */
-    struct map64 late;        /* struct buf by the series' address: an exemplar whose sample had left, and that goes with the next */
+    struct map64
+        late; /* struct buf by the series' address: an exemplar whose sample had left, and that goes with the next */
     struct arena scratch;
 };
 void series_table_init(struct series_table *t, struct symtab *texts);
@@ -50,17 +52,23 @@ void series_table_deinit(struct series_table *t);
 
 /* A series as it is told, which may be known already. */
 void series_table_put(struct series_table *t, const struct tail_series *s, uint32_t segment);
-bool series_table_turn_to(struct series_table *t, uint64_t page_key); /* false: there is no such page */
+bool series_table_turn_to(struct series_table *t,
+                          uint64_t page_key); /* false: there is no such page */
 /* *dropped: relabeling dropped it. NULL otherwise: the log never told it. */
-static inline struct out_series *series_table_get(struct series_table *t, uint64_t ref, bool *dropped)
+static inline struct out_series *series_table_get(struct series_table *t, uint64_t ref,
+                                                  bool *dropped)
 {
-    void *value = LIKELY(ref / SERIES_PAGE == t->page_key) || series_table_turn_to(t, ref / SERIES_PAGE) ? t->page->v[ref % SERIES_PAGE] : NULL;
+    void *value =
+        LIKELY(ref / SERIES_PAGE == t->page_key) || series_table_turn_to(t, ref / SERIES_PAGE)
+            ? t->page->v[ref % SERIES_PAGE]
+            : NULL;
     *dropped = (uintptr_t)value & 1;
     return *dropped ? NULL : value;
 }
 /* The late exemplar of a series; the table takes `encoded` over. NULL: it has none any more. */
 void series_table_set_late(struct series_table *t, struct out_series *s, struct buf *encoded);
-struct str series_table_late(const struct series_table *t, const struct out_series *s); /* of one that is_late */
+struct str series_table_late(const struct series_table *t,
+                             const struct out_series *s); /* of one that is_late */
 void series_table_describe(struct series_table *t, const struct tail_metadata *m);
 /* The log was cut: what was not told again since segment `before` goes. See out_batch_hold(). */
 void series_table_collect(struct series_table *t, uint64_t before);

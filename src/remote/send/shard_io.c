@@ -70,8 +70,9 @@ static bool is_due(const struct shard *s)
 {
     const struct far_end *f = s->to;
     const struct out_batch *b = s->first;
-    return b && (b != s->last || b->samples >= most_per_send(f) || f->flushing || f->shards_next != f->shards_count ||
-                 f->at_horizon || !mono_before(loop_now(f->sender->o.loop), due(s)));
+    return b && (b != s->last || b->samples >= most_per_send(f) || f->flushing ||
+                 f->shards_next != f->shards_count || f->at_horizon ||
+                 !mono_before(loop_now(f->sender->o.loop), due(s)));
 }
 
 /* ---- places ---- */
@@ -79,10 +80,13 @@ static bool is_due(const struct shard *s)
 /* What an earlier process left in doubt stays so until it is answered. */
 struct shard_progress shard_progress_of(const struct shard *s)
 {
-    struct item_place done = s->sending ? s->sending->first : s->first ? s->first->first : far_end_place(s->to);
+    struct item_place done = s->sending ? s->sending->first
+                             : s->first ? s->first->first
+                                        : far_end_place(s->to);
     done = item_place_cmp(done, s->resume) < 0 ? s->resume : done;
     struct item_place doubt = s->sending ? s->sending->end : done;
-    return (struct shard_progress){ done, item_place_cmp(doubt, s->doubt) < 0 ? s->doubt : doubt, s->newest_t };
+    return (struct shard_progress){ done, item_place_cmp(doubt, s->doubt) < 0 ? s->doubt : doubt,
+                                    s->newest_t };
 }
 
 static void note(const struct shard *s)
@@ -90,7 +94,8 @@ static void note(const struct shard *s)
     struct err err = { 0 };
     const struct shard_progress p = shard_progress_of(s);
     if (!progress_note(&s->to->file, s->number, &p, &err))
-        log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", s->to->name), LOG_ERR(&err));
+        log_error("How far remote write has come cannot be kept",
+                  LOG_STR("remote_name", s->to->name), LOG_ERR(&err));
 }
 
 void far_end_note(const struct far_end *f)
@@ -112,7 +117,8 @@ void far_end_save(struct far_end *f)
     struct err err = { 0 };
     struct progress p = far_end_progress(f);
     if (!progress_save(&f->file, &p, &err))
-        log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", f->name), LOG_ERR(&err));
+        log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", f->name),
+                  LOG_ERR(&err));
     progress_deinit(&p);
 }
 
@@ -136,10 +142,12 @@ static bool write_message(struct shard *s)
     struct far_end *f = s->to;
     int64_t limit = f->config->queue.sample_age_limit_ms;
     struct out_counts before = s->message.too_old;
-    const struct message_request q = { .batch = s->sending, .families = f->v2 ? &f->sender->families : NULL,
+    const struct message_request q = { .batch = s->sending,
+                                       .families = f->v2 ? &f->sender->families : NULL,
                                        .oldest = limit ? clock_wall_ms() - limit : INT64_MIN };
     s->post.v2 = f->v2;
-    (f->v2 ? message_write_v2 : message_write_v1)(&f->sender->writer, &q, &s->post.body, &s->message);
+    (f->v2 ? message_write_v2 : message_write_v1)(&f->sender->writer, &q, &s->post.body,
+                                                  &s->message);
     for (size_t i = 0; i < OUT_KINDS; i++)
         counter_add(f->stats.dropped[i][DROP_TOO_OLD], s->message.too_old.of[i] - before.of[i]);
     return out_counts_all(&s->message.sent) > 0;
@@ -191,8 +199,8 @@ static void fall_back(struct shard *s, const struct post_result *r)
 {
     struct far_end *f = s->to;
     if (f->v2)
-        log_warn("The far end does not take remote write 2.0: going on with 1.0", LOG_STR("remote_name", f->name),
-                 LOG_STR("url", f->url), LOG_ERR(&r->err));
+        log_warn("The far end does not take remote write 2.0: going on with 1.0",
+                 LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_ERR(&r->err));
     f->v2 = false;
     (void)write_message(s);
     post_start(&s->post);
@@ -200,19 +208,22 @@ static void fall_back(struct shard *s, const struct post_result *r)
 
 static void count_failures(struct shard *s, const struct post_result *r)
 {
-    _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2, "the order of post_result.written");
+    _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2,
+                   "the order of post_result.written");
     struct far_end *f = s->to;
     uint64_t failed = 0;
     for (size_t i = 0; i < OUT_KINDS; i++) {
-        uint64_t sent = s->message.sent.of[i], taken = r->counted ? r->written[i] : r->end == POST_TAKEN ? sent : 0;
+        uint64_t sent = s->message.sent.of[i], taken = r->counted             ? r->written[i]
+                                                       : r->end == POST_TAKEN ? sent
+                                                                              : 0;
         if (taken < sent) {
             counter_add(f->stats.counters[FAR_FAILED + i], sent - taken);
             failed += sent - taken;
         }
     }
     if (r->end == POST_REFUSED)
-        log_error("Remote write was refused, and is not repeated", LOG_STR("remote_name", f->name), LOG_STR("url", f->url),
-                  LOG_INT("count", failed), LOG_ERR(&r->err));
+        log_error("Remote write was refused, and is not repeated", LOG_STR("remote_name", f->name),
+                  LOG_STR("url", f->url), LOG_INT("count", failed), LOG_ERR(&r->err));
 }
 
 static void done(void *arg, const struct post_result *r)
@@ -255,7 +266,8 @@ static void again(void *arg, const struct err *why, int64_t pause_ms)
     if (mono_before(f->no_resharding_until, until))
         f->no_resharding_until = until;
     if (f->warned_at.ms == 0 || !mono_before(now, mono_add(f->warned_at, WARN_AGAIN_MS))) {
-        log_warn("Failed to send batch, retrying", LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_ERR(why));
+        log_warn("Failed to send batch, retrying", LOG_STR("remote_name", f->name),
+                 LOG_STR("url", f->url), LOG_ERR(why));
         f->warned_at = now;
     }
 }
@@ -315,7 +327,7 @@ void shards_make(struct far_end *f, size_t n, const struct progress *before)
 {
     int64_t newest = INT64_MIN;
     ASSERT(n > 0);
-    ASSERT(shards_idle(f)); /* FE2 */
+    ASSERT(shards_idle(f));                              /* FE2 */
     ASSERT(before ? before->shards == n : !f->resuming); /* FE2 */
     for (size_t i = 0; i < f->shards_count; i++)
         newest = f->shards[i]->newest_t > newest ? f->shards[i]->newest_t : newest;
@@ -331,8 +343,15 @@ void shards_make(struct far_end *f, size_t n, const struct progress *before)
             s->resume = before->v[i].done;
             s->doubt = before->v[i].doubt;
         }
-        s->post = (struct post){ .loop = f->sender->o.loop, .client = f->sender->client, .user_agent = f->sender->o.user_agent,
-                                 .sign_in = f->sign_in, .again = again, .renew = renew, .answered = answered, .done = done, .arg = s };
+        s->post = (struct post){ .loop = f->sender->o.loop,
+                                 .client = f->sender->client,
+                                 .user_agent = f->sender->o.user_agent,
+                                 .sign_in = f->sign_in,
+                                 .again = again,
+                                 .renew = renew,
+                                 .answered = answered,
+                                 .done = done,
+                                 .arg = s };
         post_init(&s->post);
     }
     gauge_set(f->stats.gauges[FAR_SHARDS], (double)n);

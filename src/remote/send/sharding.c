@@ -8,7 +8,7 @@
 #define WEIGHT         0.2
 #define CATCH_UP       0.05 /* of what is behind, a second */
 #define TOLERANCE      0.3
-#define FEWER_BEHIND_S 10   /* who is further behind keeps what he has */
+#define FEWER_BEHIND_S 10 /* who is further behind keeps what he has */
 
 void moving_rate_look(struct moving_rate *r)
 {

@@ -10,7 +10,7 @@
 
 #define SHARDING_LOOK_MS 10000
 
-struct moving_rate { /* events a second */
+struct moving_rate {     /* events a second */
     double rate, events; /* events: since the last look */
     bool begun;
 };

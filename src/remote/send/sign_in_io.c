@@ -16,7 +16,8 @@
 #define AWS_FRESH_MS   60000 /* files may change; what was asked for is remembered by http/aws.c */
 
 /* A login service is not the far end: that one's CA, server name, certificate, headers and proxy are not for it. */
-static const struct http_client_config to_login = { .proxy.proxy_from_environment = true }, to_machine = { 0 };
+static const struct http_client_config to_login = { .proxy.proxy_from_environment = true },
+                                       to_machine = { 0 };
 
 struct kept { /* what AWS's credentials remember */
     struct kept *next;
@@ -89,7 +90,8 @@ static void remember(void *arg, struct str key, struct str value)
 
 static struct aws_world aws_world(struct sign_in *s)
 {
-    return (struct aws_world){ &s->memory, clock_wall(), s, environment, read_file, recall, remember };
+    return (
+        struct aws_world){ &s->memory, clock_wall(), s, environment, read_file, recall, remember };
 }
 
 /* ---- the end ---- */
@@ -120,9 +122,15 @@ static void ask_aws(struct sign_in *s, const struct aws_request *q)
     for (size_t i = 0; i < q->headers_count; i++)
         s->headers[i] = q->headers[i];
     s->asking = true;
-    s->call = (struct http_call){ .method = q->method, .url = q->url, .body = q->body, .headers = s->headers,
-                                  .headers_count = q->headers_count, .config = q->http ? q->http : &to_machine,
-                                  .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS, .done = aws_answered, .arg = s };
+    s->call = (struct http_call){ .method = q->method,
+                                  .url = q->url,
+                                  .body = q->body,
+                                  .headers = s->headers,
+                                  .headers_count = q->headers_count,
+                                  .config = q->http ? q->http : &to_machine,
+                                  .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
+                                  .done = aws_answered,
+                                  .arg = s };
     http_client_send(s->client, &s->call);
 }
 
@@ -130,7 +138,9 @@ static void aws_answered(void *arg, const struct http_result *r)
 {
     struct sign_in *s = arg;
     struct aws_world w = aws_world(s);
-    const struct aws_answer answer = { .arrived = r->arrived, .status = r->status, .body = arena_str(&s->memory, r->body),
+    const struct aws_answer answer = { .arrived = r->arrived,
+                                       .status = r->status,
+                                       .body = arena_str(&s->memory, r->body),
                                        .err = r->err };
     struct aws_request q;
     struct err err = { 0 };
@@ -176,10 +186,14 @@ static void token_answered(void *arg, const struct http_result *r)
     struct oauth_token token;
     struct err err = r->err;
     s->asking = false;
-    bool ok = r->arrived && oauth_parse(&s->memory, r->status, http_header_get(r->headers, r->headers_count, STR("Content-Type")), r->body, &token, &err);
+    bool ok = r->arrived &&
+              oauth_parse(&s->memory, r->status,
+                          http_header_get(r->headers, r->headers_count, STR("Content-Type")),
+                          r->body, &token, &err);
     if (ok) {
         s->authorization = arena_str(&s->memory, token.authorization);
-        found(s, token.lifetime_ms < INT64_MAX / 2 ? token.lifetime_ms - OAUTH_EXPIRY_DELTA_MS : INT64_MAX / 2);
+        found(s, token.lifetime_ms < INT64_MAX / 2 ? token.lifetime_ms - OAUTH_EXPIRY_DELTA_MS
+                                                   : INT64_MAX / 2);
     }
     tell(s, ok ? NULL : &err);
 }
@@ -192,26 +206,40 @@ static bool begin_token(struct sign_in *s, struct err *err)
     size_t n = 0;
     crypto_random(random, sizeof random);
     hex_encode(str_of((const char *)random, sizeof random), &id);
-    const struct token_world w = { &s->memory, clock_wall(), arena_str_take(&s->memory, &id), s, environment, read_file };
-    const struct google_identity google = { .scope = STR("https://www.googleapis.com/auth/monitoring.write"),
-                                            .credentials_file = s->config->google_iam ? s->config->google_iam->credentials_file : STR_EMPTY };
-    if (!(s->config->azuread ? token_request_azure(&w, s->config->azuread, &q, err) : token_request_google(&w, &google, &q, err)))
+    const struct token_world w = { &s->memory, clock_wall(), arena_str_take(&s->memory, &id),
+                                   s,          environment,  read_file };
+    const struct google_identity google = {
+        .scope = STR("https://www.googleapis.com/auth/monitoring.write"),
+        .credentials_file =
+            s->config->google_iam ? s->config->google_iam->credentials_file : STR_EMPTY
+    };
+    if (!(s->config->azuread ? token_request_azure(&w, s->config->azuread, &q, err)
+                             : token_request_google(&w, &google, &q, err)))
         return true;
     if (q.form.n)
-        s->headers[n++] = (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
+        s->headers[n++] =
+            (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
     if (q.more.name.n)
         s->headers[n++] = q.more;
     s->asking = true;
-    s->call = (struct http_call){ .method = q.form.n ? STR("POST") : STR("GET"), .url = q.url, .body = q.form, .headers = s->headers,
-                                  .headers_count = n, .config = q.machine ? &to_machine : &to_login, .timeout_ms = TIMEOUT_MS,
-                                  .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX, .done = token_answered, .arg = s };
+    s->call = (struct http_call){ .method = q.form.n ? STR("POST") : STR("GET"),
+                                  .url = q.url,
+                                  .body = q.form,
+                                  .headers = s->headers,
+                                  .headers_count = n,
+                                  .config = q.machine ? &to_machine : &to_login,
+                                  .timeout_ms = TIMEOUT_MS,
+                                  .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
+                                  .done = token_answered,
+                                  .arg = s };
     http_client_send(s->client, &s->call);
     return false;
 }
 
 /* ---- life ---- */
 
-struct sign_in *sign_in_new(struct loop *loop, struct http_client *client, struct fs *fs, const struct remote_write_config *c)
+struct sign_in *sign_in_new(struct loop *loop, struct http_client *client, struct fs *fs,
+                            const struct remote_write_config *c)
 {
     if (!c->sigv4 && !c->azuread && !c->google_iam)
         return NULL;
@@ -271,8 +299,9 @@ void sign_in_forget(struct sign_in *s, struct sign_in_wait *w)
         }
 }
 
-size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struct str body, const struct http_header *headers,
-                       size_t headers_count, struct http_header out[SIGN_IN_HEADERS_MAX])
+size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struct str body,
+                       const struct http_header *headers, size_t headers_count,
+                       struct http_header out[SIGN_IN_HEADERS_MAX])
 {
     struct http_url u;
     struct err ignored;
@@ -283,8 +312,13 @@ size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struc
     if (!http_url_parse(a, url, &u, &ignored))
         return 0; /* the request says why */
     struct str service = s->config->sigv4->service_name;
-    const struct sigv4_request q = { .method = STR("POST"), .url = &u, .headers = headers, .headers_count = headers_count,
-                                     .body = body, .region = s->aws.region, .service = service.n ? service : STR("aps"),
+    const struct sigv4_request q = { .method = STR("POST"),
+                                     .url = &u,
+                                     .headers = headers,
+                                     .headers_count = headers_count,
+                                     .body = body,
+                                     .region = s->aws.region,
+                                     .service = service.n ? service : STR("aps"),
                                      .now = clock_wall() };
     struct sigv4_credentials keys = s->aws.value;
     keys.session_token = arena_str(a, keys.session_token); /* SI2: it becomes a header */

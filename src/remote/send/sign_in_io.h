@@ -14,10 +14,11 @@
 
 struct sign_in;
 /* NULL: http_config is all there is. The configuration outlives it. */
-struct sign_in *sign_in_new(struct loop *loop, struct http_client *client, struct fs *fs, const struct remote_write_config *c);
+struct sign_in *sign_in_new(struct loop *loop, struct http_client *client, struct fs *fs,
+                            const struct remote_write_config *c);
 void sign_in_free(struct sign_in *s); /* who waits is told nothing; NULL is fine */
 
-struct sign_in_wait { /* the caller's storage */
+struct sign_in_wait {                                /* the caller's storage */
     void (*ready)(void *arg, const struct err *err); /* err NULL: it can be signed now */
     void *arg;
     struct sign_in_wait *next;
@@ -28,7 +29,8 @@ void sign_in_forget(struct sign_in *s, struct sign_in_wait *w); /* fine if it do
 
 #define SIGN_IN_HEADERS_MAX 4
 /* Headers for one request, once it is ready; how many. `headers` are signed, too. */
-size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struct str body, const struct http_header *headers,
-                       size_t headers_count, struct http_header out[SIGN_IN_HEADERS_MAX]);
+size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struct str body,
+                       const struct http_header *headers, size_t headers_count,
+                       struct http_header out[SIGN_IN_HEADERS_MAX]);
 
 #endif

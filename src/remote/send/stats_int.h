@@ -6,16 +6,16 @@
 #include "remote/send/batch_int.h"
 
 enum far_counter { /* those in threes are by enum out_kind */
-    FAR_SENT,
-    FAR_FAILED = FAR_SENT + OUT_KINDS,
-    FAR_RETRIED = FAR_FAILED + OUT_KINDS,
-    FAR_METADATA = FAR_RETRIED + OUT_KINDS,
-    FAR_METADATA_FAILED,
-    FAR_METADATA_RETRIED,
-    FAR_FULL,
-    FAR_BYTES,
-    FAR_METADATA_BYTES,
-    FAR_COUNTERS
+                   FAR_SENT,
+                   FAR_FAILED = FAR_SENT + OUT_KINDS,
+                   FAR_RETRIED = FAR_FAILED + OUT_KINDS,
+                   FAR_METADATA = FAR_RETRIED + OUT_KINDS,
+                   FAR_METADATA_FAILED,
+                   FAR_METADATA_RETRIED,
+                   FAR_FULL,
+                   FAR_BYTES,
+                   FAR_METADATA_BYTES,
+                   FAR_COUNTERS
 };
 enum far_gauge {
     FAR_PENDING, /* by enum out_kind */

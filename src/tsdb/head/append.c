@@ -19,22 +19,26 @@
 #include "tsdb/head/steady_int.h"
 #include "tsdb/wal/packed_samples_int.h"
 
-#define RECORD_BYTES   (1u << 20)
-#define SERIES_AHEAD   12 /* records that are asked for before their turn */
-#define ROOM_SAMPLES   256 /* taken between two looks at whether the store has room; the first of a batch looks */
+#define RECORD_BYTES (1u << 20)
+#define SERIES_AHEAD 12 /* records that are asked for before their turn */
+#define ROOM_SAMPLES                                                                               \
+    256 /* taken between two looks at whether the store has room; the first of a batch looks */
 #define EXEMPLAR_RUNES 128
-#define TIME_OLDEST    (INT64_MIN / 2) /* that an empty head may begin at: its distance from today is still a number */
-#define KEEP_BYTES     (1u << 20) /* of a spare appender's buffers */
+#define TIME_OLDEST                                                                                \
+    (INT64_MIN / 2) /* that an empty head may begin at: its distance from today is still a number */
+#define KEEP_BYTES (1u << 20) /* of a spare appender's buffers */
 
 enum { PART_FLOATS, PART_INTS, PART_CUSTOM_INTS, PART_HFLOATS, PART_CUSTOM_HFLOATS, PARTS };
-static const enum record_type part_types[PARTS] = { RECORD_SAMPLES, RECORD_HISTOGRAMS, RECORD_CUSTOM_HISTOGRAMS,
-                                                    RECORD_FLOAT_HISTOGRAMS, RECORD_CUSTOM_FLOAT_HISTOGRAMS };
+static const enum record_type part_types[PARTS] = { RECORD_SAMPLES, RECORD_HISTOGRAMS,
+                                                    RECORD_CUSTOM_HISTOGRAMS,
+                                                    RECORD_FLOAT_HISTOGRAMS,
+                                                    RECORD_CUSTOM_FLOAT_HISTOGRAMS };
 
 enum pending_kind { PENDING_FLOAT, PENDING_INT, PENDING_HFLOAT };
 struct pending {
     struct head_series *series;
     uint32_t slot;
-    uint8_t kind;         /* enum pending_kind */
+    uint8_t kind; /* enum pending_kind */
     bool in_order_only;
     int64_t t;
     union {
@@ -73,7 +77,8 @@ struct head_appender {
     size_t n, capacity;
     uint32_t *new_series; /* slots to log */
     size_t new_count, new_capacity;
-    struct record_sample *floats; /* of the running part, not yet encoded; of the same capacity as v */
+    struct record_sample
+        *floats; /* of the running part, not yet encoded; of the same capacity as v */
     size_t floats_count;
     struct part parts[PARTS];
     struct map64 kinds; /* slot -> kind + 1, once the part has histograms */
@@ -87,7 +92,7 @@ struct head_appender {
     size_t exemplars_count, exemplars_capacity;
     struct pending_metadata *metadata;
     size_t metadata_count, metadata_capacity;
-    struct buf wbl;      /* samples of the batch that went out of order */
+    struct buf wbl; /* samples of the batch that went out of order */
     uint64_t wbl_ref0;
     int64_t wbl_t0;
 };
@@ -108,19 +113,32 @@ static enum append_status refuse(struct head_appender *a, enum append_status s)
     if (a->base.options.may_be_refused)
         return s;
     switch (s) {
-    case APPEND_OUT_OF_BOUNDS: counter_add_shared(&st->out_of_bounds, 1); break;
-    case APPEND_OUT_OF_ORDER: counter_add_shared(&st->out_of_order, 1); break;
-    case APPEND_TOO_OLD: counter_add_shared(&st->too_old, 1); break;
-    case APPEND_DUPLICATE: counter_add_shared(&st->duplicates, 1); break;
+    case APPEND_OUT_OF_BOUNDS:
+        counter_add_shared(&st->out_of_bounds, 1);
+        break;
+    case APPEND_OUT_OF_ORDER:
+        counter_add_shared(&st->out_of_order, 1);
+        break;
+    case APPEND_TOO_OLD:
+        counter_add_shared(&st->too_old, 1);
+        break;
+    case APPEND_DUPLICATE:
+        counter_add_shared(&st->duplicates, 1);
+        break;
     case APPEND_SERIES_CAPPED:
-    case APPEND_REFUSED: counter_add_shared(&st->refused, 1); break;
-    case APPEND_EXEMPLAR_OUT_OF_ORDER: counter_add_shared(&st->exemplars_out_of_order, 1); break;
+    case APPEND_REFUSED:
+        counter_add_shared(&st->refused, 1);
+        break;
+    case APPEND_EXEMPLAR_OUT_OF_ORDER:
+        counter_add_shared(&st->exemplars_out_of_order, 1);
+        break;
     case APPEND_OK:
     case APPEND_UNKNOWN_SERIES:
     case APPEND_BAD_LABELS:
     case APPEND_BAD_HISTOGRAM:
     case APPEND_EXEMPLAR_DUPLICATE:
-    case APPEND_EXEMPLAR_TOO_LONG: break;
+    case APPEND_EXEMPLAR_TOO_LONG:
+        break;
     }
     return s;
 }
@@ -130,13 +148,15 @@ static void write_g(struct buf *b, uint64_t v)
     num_write_f64(b, f64_from_bits(v), 'g', -1);
 }
 
-static enum append_status refuse_duplicate(struct head_appender *a, const struct head_series *s, int64_t t, uint64_t v)
+static enum append_status refuse_duplicate(struct head_appender *a, const struct head_series *s,
+                                           int64_t t, uint64_t v)
 {
     struct buf text = { 0 };
     refuse(a, APPEND_DUPLICATE);
     if (t == 0)
         return APPEND_DUPLICATE;
-    buf_printf(&text, "duplicate sample for timestamp %lld; overrides not allowed: existing ", (long long)t);
+    buf_printf(&text, "duplicate sample for timestamp %lld; overrides not allowed: existing ",
+               (long long)t);
     if (s->open == OPEN_HISTOGRAM) {
         buf_c(&text, "is a histogram");
     } else {
@@ -181,8 +201,9 @@ static bool in_window(const struct head_appender *a, int64_t t)
 }
 
 /* Where a sample at t goes, given the series' newest time. *ooo: out of order. */
-static inline enum append_status admit(const struct head_appender *a, bool in_order_only, bool has_last, int64_t last, int64_t t,
-                                       bool *same_time, bool *ooo)
+static inline enum append_status admit(const struct head_appender *a, bool in_order_only,
+                                       bool has_last, int64_t last, int64_t t, bool *same_time,
+                                       bool *ooo)
 {
     *ooo = *same_time = false;
     if (t >= a->lowest) {
@@ -225,7 +246,8 @@ static void log_series(struct head_appender *a, struct head_series *s, uint32_t 
 static inline struct head_series *by_ref(struct head *h, series_ref ref, uint32_t *slot)
 {
     uint32_t at = (uint32_t)(ref >> 32) - 1;
-    if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT || !h->segments[at / SERIES_PER_SEGMENT])
+    if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT ||
+        !h->segments[at / SERIES_PER_SEGMENT])
         return NULL;
     struct head_series *s = head_at(h, at);
     if ((uint32_t)__atomic_load_n(&s->ref, __ATOMIC_ACQUIRE) != (uint32_t)ref)
@@ -233,7 +255,8 @@ static inline struct head_series *by_ref(struct head *h, series_ref ref, uint32_
     uint8_t state = atomic_load_explicit(&s->state, memory_order_acquire);
     if (UNLIKELY(state == SERIES_DOOMED)) {
         uint8_t doomed = SERIES_DOOMED;
-        if (!atomic_compare_exchange_strong(&s->state, &doomed, SERIES_LIVE) && doomed != SERIES_LIVE)
+        if (!atomic_compare_exchange_strong(&s->state, &doomed, SERIES_LIVE) &&
+            doomed != SERIES_LIVE)
             return NULL;
     } else if (UNLIKELY(state == SERIES_DEAD)) {
         return NULL;
@@ -248,8 +271,8 @@ static inline bool has_many_chunks(const struct head_series *s)
     return __atomic_load_n(&s->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_REFUSED;
 }
 
-static struct head_series *target(struct head_appender *a, series_ref *ref, const struct labels *ls, uint32_t *slot,
-                                  enum append_status *status)
+static struct head_series *target(struct head_appender *a, series_ref *ref, const struct labels *ls,
+                                  uint32_t *slot, enum append_status *status)
 {
     struct head *h = a->h;
     bool created = false;
@@ -264,7 +287,9 @@ static struct head_series *target(struct head_appender *a, series_ref *ref, cons
             *status = refuse(a, APPEND_BAD_LABELS);
             return NULL;
         }
-        bool make = a->base.options.is_vital || !atomic_load_explicit(&h->series_capped, memory_order_relaxed) || head_vacant_slots(h) > 0;
+        bool make = a->base.options.is_vital ||
+                    !atomic_load_explicit(&h->series_capped, memory_order_relaxed) ||
+                    head_vacant_slots(h) > 0;
         do { /* found dead: it is on its way out of the tables */
             s = head_series_get(h, *ls, 0, make, &created, slot);
             if (!s) {
@@ -298,7 +323,9 @@ static void add_packed(struct head_appender *a, size_t from, uint8_t compression
 static void pack(struct head_appender *a, struct str record)
 {
     ASSERT(record.n > 1); /* more than its type */
-    static const enum wal_compression how[] = { [TSDB_SNAPPY] = WAL_SNAPPY, [TSDB_PLAIN] = WAL_PLAIN, [TSDB_ZSTD] = WAL_ZSTD };
+    static const enum wal_compression how[] = {
+        [TSDB_SNAPPY] = WAL_SNAPPY, [TSDB_PLAIN] = WAL_PLAIN, [TSDB_ZSTD] = WAL_ZSTD
+    };
     size_t from = a->packed_bytes.n;
     struct wal_item item = wal_pack(record, how[a->h->o.compression], &a->packed_bytes);
     if (item.compression == WAL_PLAIN)
@@ -333,7 +360,9 @@ static void parts_close(struct head_appender *a)
 {
     ASSERT(a->floats_count <= a->n); /* so `floats` has room for them */
     for (size_t i = 0; i < a->floats_count; i += PACKED_SAMPLES_MAX)
-        pack_floats(a, a->floats + i, a->floats_count - i < PACKED_SAMPLES_MAX ? a->floats_count - i : PACKED_SAMPLES_MAX);
+        pack_floats(a, a->floats + i,
+                    a->floats_count - i < PACKED_SAMPLES_MAX ? a->floats_count - i
+                                                             : PACKED_SAMPLES_MAX);
     a->floats_count = 0;
     for (size_t i = 0; i < PARTS; i++)
         part_close(a, &a->parts[i]);
@@ -352,15 +381,17 @@ static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, in
     return p;
 }
 
-static inline struct pending *push(struct head_appender *a, struct head_series *s, uint32_t slot, int64_t t)
+static inline struct pending *push(struct head_appender *a, struct head_series *s, uint32_t slot,
+                                   int64_t t)
 {
     if (a->n == a->capacity) {
         a->capacity = mem_grow(a->capacity, a->n + 1);
         a->v = mem_realloc_array(a->v, a->capacity, sizeof *a->v);
         a->floats = mem_realloc_array(a->floats, a->capacity, sizeof *a->floats);
     }
-    a->v[a->n] = (struct pending){ .series = s, .slot = slot, .t = t,
-                                   .in_order_only = a->base.options.discard_out_of_order };
+    a->v[a->n] = (struct pending){
+        .series = s, .slot = slot, .t = t, .in_order_only = a->base.options.discard_out_of_order
+    };
     return &a->v[a->n++];
 }
 
@@ -382,8 +413,10 @@ static bool no_room(struct head_appender *a)
     return UNLIKELY(mapper_pending_bytes(&h->mapper) > most + MAPPER_BUFFER_BYTES);
 }
 
-static inline __attribute__((always_inline)) enum append_status take_float(struct head_appender *a, struct head_series *s, uint32_t slot,
-                                                                           int64_t t, uint64_t bits)
+static inline __attribute__((always_inline)) enum append_status take_float(struct head_appender *a,
+                                                                           struct head_series *s,
+                                                                           uint32_t slot, int64_t t,
+                                                                           uint64_t bits)
 {
     struct pending *n = push(a, s, slot, t);
     n->kind = PENDING_FLOAT;
@@ -392,7 +425,9 @@ static inline __attribute__((always_inline)) enum append_status take_float(struc
     return APPEND_OK;
 }
 
-static __attribute__((noinline)) enum append_status any_sample(struct head_appender *a, series_ref *ref, const struct labels *ls, int64_t t,
+static __attribute__((noinline)) enum append_status any_sample(struct head_appender *a,
+                                                               series_ref *ref,
+                                                               const struct labels *ls, int64_t t,
                                                                double v)
 {
     uint32_t slot;
@@ -409,7 +444,8 @@ static __attribute__((noinline)) enum append_status any_sample(struct head_appen
         return status;
     enum open_kind open = (enum open_kind)__atomic_load_n(&s->open, __ATOMIC_RELAXED);
     int64_t last = __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED);
-    status = admit(a, a->base.options.discard_out_of_order, open != OPEN_NONE, last, t, &same_time, &ooo);
+    status = admit(a, a->base.options.discard_out_of_order, open != OPEN_NONE, last, t, &same_time,
+                   &ooo);
     if (status != APPEND_OK)
         return refuse(a, status);
     if (UNLIKELY(same_time)) {
@@ -427,16 +463,20 @@ static __attribute__((noinline)) enum append_status any_sample(struct head_appen
 }
 
 /* Nearly every sample is the newest of a series that is known and logged, in a batch of floats. */
-static enum append_status head_sample(struct appender *base, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status head_sample(struct appender *base, series_ref *ref,
+                                      const struct labels *ls, int64_t t, double v)
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
-    bool goes_on = a->n % ROOM_SAMPLES != 0 && a->n != a->capacity && t >= a->lowest && a->kinds.count == 0;
+    bool goes_on =
+        a->n % ROOM_SAMPLES != 0 && a->n != a->capacity && t >= a->lowest && a->kinds.count == 0;
     struct head_series *s = goes_on ? by_ref(a->h, *ref, &slot) : NULL;
-    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 || t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED) ||
-                 has_many_chunks(s)))
+    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 ||
+                 t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED) || has_many_chunks(s)))
         return any_sample(a, ref, ls, t, v);
-    if (slot % SERIES_PER_SEGMENT < SERIES_PER_SEGMENT - SERIES_AHEAD) { /* series that were made together are written together */
+    if (slot % SERIES_PER_SEGMENT <
+        SERIES_PER_SEGMENT -
+            SERIES_AHEAD) { /* series that were made together are written together */
         __builtin_prefetch(s + SERIES_AHEAD, 1);
         __builtin_prefetch(&s[SERIES_AHEAD].ref, 1);
     }
@@ -450,8 +490,10 @@ static size_t histogram_part(const struct int_histogram *h, const struct float_h
     return fh->schema == HISTOGRAM_SCHEMA_CUSTOM ? PART_CUSTOM_HFLOATS : PART_HFLOATS;
 }
 
-static enum append_status head_histogram(struct appender *base, series_ref *ref, const struct labels *ls, int64_t t,
-                                         const struct int_histogram *h, const struct float_histogram *fh)
+static enum append_status head_histogram(struct appender *base, series_ref *ref,
+                                         const struct labels *ls, int64_t t,
+                                         const struct int_histogram *h,
+                                         const struct float_histogram *fh)
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
@@ -510,7 +552,8 @@ static struct labels copy_series_labels(struct head_appender *a, const struct he
     return labels;
 }
 
-static enum append_status head_exemplar(struct appender *base, series_ref ref, const struct exemplar *e)
+static enum append_status head_exemplar(struct appender *base, series_ref ref,
+                                        const struct exemplar *e)
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
@@ -524,7 +567,8 @@ static enum append_status head_exemplar(struct appender *base, series_ref ref, c
         runes += utf8_count(e->labels.v[i].name) + utf8_count(e->labels.v[i].value);
     if (runes > EXEMPLAR_RUNES)
         return refuse(a, APPEND_EXEMPLAR_TOO_LONG);
-    enum append_status status = exemplar_ring_check(a->h->exemplars, copy_series_labels(a, s), e, a->window);
+    enum append_status status =
+        exemplar_ring_check(a->h->exemplars, copy_series_labels(a, s), e, a->window);
     if (status == APPEND_EXEMPLAR_DUPLICATE)
         return APPEND_OK;
     if (status != APPEND_OK)
@@ -545,11 +589,13 @@ static series_ref head_find(struct appender *base, const struct labels *ls)
 {
     bool created;
     uint32_t slot;
-    const struct head_series *s = head_series_get(appender_of(base)->h, *ls, 0, false, &created, &slot);
+    const struct head_series *s =
+        head_series_get(appender_of(base)->h, *ls, 0, false, &created, &slot);
     return s ? head_handle(slot, series_ref_load(s)) : 0;
 }
 
-static enum append_status head_metadata(struct appender *base, series_ref ref, const struct series_metadata *m)
+static enum append_status head_metadata(struct appender *base, series_ref ref,
+                                        const struct series_metadata *m)
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
@@ -618,7 +664,8 @@ static void pack_exemplars(struct head_appender *a)
     buf_reset(&a->scratch);
     record_samples_begin(&a->scratch, RECORD_EXEMPLARS, first->series->ref, first->e.t);
     for (size_t i = 0; i < a->exemplars_count; i++)
-        record_exemplar_item(&a->scratch, first->series->ref, first->e.t, a->exemplars[i].series->ref, &a->exemplars[i].e);
+        record_exemplar_item(&a->scratch, first->series->ref, first->e.t,
+                             a->exemplars[i].series->ref, &a->exemplars[i].e);
     pack(a, buf_view(&a->scratch));
 }
 
@@ -646,10 +693,16 @@ static bool log_batch(struct head_appender *a, struct err *err)
     struct wal_bounds bounds = batch_bounds(a);
     MEM_RESERVE(a->items, a->items_capacity, n);
     for (size_t round = 0; round < 3; round++) {
-        size_t from = round == 0 ? samples : round == 1 ? 0 : head, to = round == 0 ? head : round == 1 ? samples : n;
+        size_t from = round == 0   ? samples
+                      : round == 1 ? 0
+                                   : head,
+               to = round == 0   ? head
+                    : round == 1 ? samples
+                                 : n;
         for (size_t i = from; i < to; i++) {
             const struct packed *p = &a->packed[i];
-            a->items[k++] = (struct wal_item){ str_of(a->packed_bytes.p + p->at, p->n), p->compression, &bounds };
+            a->items[k++] = (struct wal_item){ str_of(a->packed_bytes.p + p->at, p->n),
+                                               p->compression, &bounds };
         }
     }
     ASSERT(k == n); /* A2: each record once */
@@ -669,9 +722,12 @@ struct applied {
     struct wal_bounds times, ooo_times;
 };
 
-static void wbl_sample(struct head_appender *a, const struct head_series *s, const struct raw_sample *r)
+static void wbl_sample(struct head_appender *a, const struct head_series *s,
+                       const struct raw_sample *r)
 {
-    enum record_type type = r->h ? RECORD_HISTOGRAMS : r->fh ? RECORD_FLOAT_HISTOGRAMS : RECORD_SAMPLES;
+    enum record_type type = r->h    ? RECORD_HISTOGRAMS
+                            : r->fh ? RECORD_FLOAT_HISTOGRAMS
+                                    : RECORD_SAMPLES;
     if (a->wbl.n && (uint8_t)a->wbl.p[0] != type) {
         pack(a, buf_view(&a->wbl));
         buf_reset(&a->wbl);
@@ -734,7 +790,8 @@ static bool append_in_order(struct head_appender *a, const struct pending *p, ui
     return series_append_float(h, s, p->slot, p->t, p->u.v, commit);
 }
 
-static __attribute__((noinline)) void apply(struct head_appender *a, const struct pending *p, uint32_t commit, struct applied *done)
+static __attribute__((noinline)) void apply(struct head_appender *a, const struct pending *p,
+                                            uint32_t commit, struct applied *done)
 {
     int64_t last;
     bool same_time, ooo;
@@ -743,7 +800,8 @@ static __attribute__((noinline)) void apply(struct head_appender *a, const struc
     if (status != APPEND_OK) {
         refuse(a, status);
     } else if (same_time) {
-        if (!series_last_equals(p->series, p->kind == PENDING_FLOAT ? p->u.v : 0, p->kind == PENDING_INT ? p->u.h : NULL,
+        if (!series_last_equals(p->series, p->kind == PENDING_FLOAT ? p->u.v : 0,
+                                p->kind == PENDING_INT ? p->u.h : NULL,
                                 p->kind == PENDING_HFLOAT ? p->u.fh : NULL))
             refuse(a, APPEND_DUPLICATE);
     } else if (ooo) {
@@ -769,7 +827,8 @@ static struct applied apply_batch(struct head_appender *a)
             series_prefetch(p[SERIES_AHEAD].series);
         stripe_change(&held, head_stripe(h, p->series));
         /* done.times.maxt: so an earlier sample has shown that this time is in bounds */
-        if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.times.maxt && series_append_steady(h, p->series, p->slot, p->t, p->u.v, commit)))
+        if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.times.maxt &&
+                   series_append_steady(h, p->series, p->slot, p->t, p->u.v, commit)))
             done.floats++;
         else
             apply(a, p, commit, &done);
@@ -777,8 +836,10 @@ static struct applied apply_batch(struct head_appender *a)
     stripe_change(&held, NULL);
     ASSERT(done.floats + done.histograms + done.ooo <= a->n);
     ASSERT(done.times.mint >= a->lowest); /* B1 of to_block.c relies on it */
-    if (done.floats + done.histograms) /* H3: each old sample of an agent would have its head and log cut once more */
-        head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.times.mint, done.times.maxt);
+    if (done.floats +
+        done.histograms) /* H3: each old sample of an agent would have its head and log cut once more */
+        head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.times.mint,
+                           done.times.maxt);
     if (done.ooo)
         head_observe_ooo_times(h, done.ooo_times.mint, done.ooo_times.maxt);
     isolation_commit_end(&h->isolation, commit);
@@ -886,7 +947,8 @@ static bool head_commit(struct appender *base, struct err *err)
             pack(a, buf_view(&a->wbl));
         for (size_t i = 0; i < a->packed_count && a->h->has_wbl; i++) {
             const struct packed *p = &a->packed[i];
-            struct wal_item item = { str_of(a->packed_bytes.p + p->at, p->n), p->compression, NULL };
+            struct wal_item item = { str_of(a->packed_bytes.p + p->at, p->n), p->compression,
+                                     NULL };
             struct err ignored;
             if (!wal_log(&a->h->wbl, &item, 1, &ignored))
                 counter_add_shared(&a->h->stats.refused, 1); /* a kill loses them */
@@ -896,7 +958,9 @@ static bool head_commit(struct appender *base, struct err *err)
     rwlock_give_read(&h->committing);
     appender_end(a);
     if (ok && h->committed)
-        h->committed(h->committed_arg, &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars, done.times.maxt });
+        h->committed(h->committed_arg,
+                     &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars,
+                                            done.times.maxt });
     return ok;
 }
 
@@ -921,7 +985,8 @@ static const struct appender_ops head_appender_ops = {
     .rollback = head_rollback,
 };
 
-bool head_appender(struct head *h, const struct append_options *o, struct appender **out, struct err *err)
+bool head_appender(struct head *h, const struct append_options *o, struct appender **out,
+                   struct err *err)
 {
     lock_take(&h->pools_lock);
     struct head_appender *a = h->spare;
@@ -938,7 +1003,8 @@ bool head_appender(struct head *h, const struct append_options *o, struct append
         a->base.ops = &head_appender_ops;
         arena_init(&a->memory, ARENA_NO_LIMIT);
     }
-    ASSERT(a->n == 0 && a->new_count == 0 && a->packed_count == 0); /* A5: a spare one has nothing of its last batch */
+    ASSERT(a->n == 0 && a->new_count == 0 &&
+           a->packed_count == 0); /* A5: a spare one has nothing of its last batch */
     a->base.options = o ? *o : (struct append_options){ 0 };
     a->base.detail.code = ERR_NONE;
     take_times(a);

@@ -73,7 +73,8 @@ static void drop_below(struct head *h, struct head_series *s, int64_t mint)
 
 static bool has_data(const struct head_series *s)
 {
-    return s->open != OPEN_NONE || s->full_count || (s->extra && (s->extra->ooo.n || s->extra->ooo_chunks_count));
+    return s->open != OPEN_NONE || s->full_count ||
+           (s->extra && (s->extra->ooo.n || s->extra->ooo_chunks_count));
 }
 
 static void note_left(const struct head_series *s, struct left *l)
@@ -110,7 +111,8 @@ static void pass(struct head *h, int64_t mint, struct left *l)
     }
     for (uint32_t slot = 0; slot < slots; slot++) {
         struct head_series *s = head_at(h, slot);
-        if (series_ref_load(s) == 0 || atomic_load_explicit(&s->state, memory_order_relaxed) == SERIES_DEAD)
+        if (series_ref_load(s) == 0 ||
+            atomic_load_explicit(&s->state, memory_order_relaxed) == SERIES_DEAD)
             continue;
         struct lock *lock = &head_stripe(h, s)->lock;
         lock_take(lock);
@@ -208,7 +210,8 @@ static void collect_series(struct head *h)
     struct garbage *g = MEM_NEW(struct garbage);
     g->slots = mem_alloc_array(h->doomed_count, sizeof *g->slots);
     for (size_t i = 0; i < h->doomed_count; i += SLICE)
-        remove_slice(h, h->doomed + i, h->doomed_count - i < SLICE ? h->doomed_count - i : SLICE, g);
+        remove_slice(h, h->doomed + i, h->doomed_count - i < SLICE ? h->doomed_count - i : SLICE,
+                     g);
     rwlock_take_write(&h->index_lock);
     memindex_sweep(&h->index);
     ASSERT(h->series_count == h->index.table_count); /* H2 */
@@ -224,7 +227,7 @@ static void free_series(struct head *h, uint32_t slot)
 {
     struct head_series *s = head_at(h, slot);
     ASSERT(atomic_load(&s->state) == SERIES_DEAD); /* G2 */
-    ASSERT(memindex_slot(&h->index, s->id) == 0); /* G2: no reader finds it any more */
+    ASSERT(memindex_slot(&h->index, s->id) == 0);  /* G2: no reader finds it any more */
     memindex_release_symbols(&h->index, s->labels, s->labels_count);
     pool_give(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
     series_drop_chunks(h, s);
@@ -333,9 +336,17 @@ bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, 
     counter_add(&h->stats.checkpoints, 1);
     struct wal_times times;
     wal_times_now(&h->wal, &times);
-    const struct checkpoint_plan plan = { .fs = h->fs, .dir = dir, .first = (uint32_t)cut->first, .upto = (uint32_t)cut->upto,
-                                          .mint = mint, .keep = keep_series, .rest = put_memory, .all_from_memory = cut->renews,
-                                          .arg = &k, .log_times = &times, .checkpoint_times = &h->checkpoint_times };
+    const struct checkpoint_plan plan = { .fs = h->fs,
+                                          .dir = dir,
+                                          .first = (uint32_t)cut->first,
+                                          .upto = (uint32_t)cut->upto,
+                                          .mint = mint,
+                                          .keep = keep_series,
+                                          .rest = put_memory,
+                                          .all_from_memory = cut->renews,
+                                          .arg = &k,
+                                          .log_times = &times,
+                                          .checkpoint_times = &h->checkpoint_times };
     bool ok = checkpoint_write(&plan, err);
     wal_times_deinit(&times);
     map64_deinit(&k.live);

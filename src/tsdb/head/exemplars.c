@@ -19,9 +19,9 @@ struct ring_series {
     size_t oldest, newest;
 };
 struct ring_entry {
-    struct exemplar e; /* labels owned */
+    struct exemplar e;          /* labels owned */
     struct ring_series *series; /* NULL: free */
-    size_t prev, next; /* of the series, by time; NONE: the end */
+    size_t prev, next;          /* of the series, by time; NONE: the end */
 };
 struct exemplar_ring {
     struct lock lock;
@@ -99,7 +99,8 @@ static struct ring_series *find(struct exemplar_ring *r, struct labels series)
     return s;
 }
 
-static enum append_status judge(struct exemplar_ring *r, struct labels series, const struct exemplar *e, int64_t window_ms)
+static enum append_status judge(struct exemplar_ring *r, struct labels series,
+                                const struct exemplar *e, int64_t window_ms)
 {
     const struct ring_series *s = find(r, series);
     if (!s)
@@ -110,14 +111,16 @@ static enum append_status judge(struct exemplar_ring *r, struct labels series, c
     bool same_labels = labels_eq(newest->labels, e->labels);
     if (same_labels && same_value && (newest->t == e->t || !e->has_t))
         return APPEND_EXEMPLAR_DUPLICATE;
-    if ((e->t < newest->t && e->t <= newest->t - window_ms) || (e->t == newest->t && e->value < newest->value) ||
+    if ((e->t < newest->t && e->t <= newest->t - window_ms) ||
+        (e->t == newest->t && e->value < newest->value) ||
         (e->t == newest->t && e->value == newest->value &&
          labels_fingerprint(e->labels) < labels_fingerprint(newest->labels)))
         return APPEND_EXEMPLAR_OUT_OF_ORDER;
     return APPEND_OK;
 }
 
-enum append_status exemplar_ring_check(struct exemplar_ring *r, struct labels series, const struct exemplar *e, int64_t window_ms)
+enum append_status exemplar_ring_check(struct exemplar_ring *r, struct labels series,
+                                       const struct exemplar *e, int64_t window_ms)
 {
     lock_take(&r->lock);
     enum append_status s = judge(r, series, e, window_ms);
@@ -192,7 +195,8 @@ static bool add(struct exemplar_ring *r, struct labels series, const struct exem
     return true;
 }
 
-bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const struct exemplar *e, int64_t window_ms)
+bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const struct exemplar *e,
+                       int64_t window_ms)
 {
     lock_take(&r->lock);
     bool added = r->max && judge(r, series, e, window_ms) == APPEND_OK && add(r, series, e);
@@ -211,7 +215,9 @@ void exemplar_ring_resize(struct exemplar_ring *r, size_t max)
 {
     lock_take(&r->lock);
     if (max != r->max) {
-        struct exemplar_ring old = { .v = r->v, .max = r->max, .at = r->at, .count = r->count, .by_labels = r->by_labels };
+        struct exemplar_ring old = {
+            .v = r->v, .max = r->max, .at = r->at, .count = r->count, .by_labels = r->by_labels
+        };
         r->v = mem_alloc_array(max, sizeof *r->v);
         r->max = max;
         r->at = r->count = 0;
@@ -246,8 +252,8 @@ static bool wanted(const struct matchers *sets, size_t n, struct labels ls)
     return false;
 }
 
-static bool select_series(struct exemplar_ring *r, const struct ring_series *s, int64_t mint, int64_t maxt,
-                          struct arena *a, struct exemplar_series *out)
+static bool select_series(struct exemplar_ring *r, const struct ring_series *s, int64_t mint,
+                          int64_t maxt, struct arena *a, struct exemplar_series *out)
 {
     size_t n = 0, k = 0;
     for (size_t at = s->oldest; at != NONE; at = r->v[at].next)
@@ -269,8 +275,9 @@ static bool select_series(struct exemplar_ring *r, const struct ring_series *s, 
     return true;
 }
 
-bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count, int64_t mint,
-                          int64_t maxt, struct arena *a, struct exemplar_series **out, size_t *n)
+bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count,
+                          int64_t mint, int64_t maxt, struct arena *a, struct exemplar_series **out,
+                          size_t *n)
 {
     const struct ring_series *s;
     *n = 0;

@@ -63,7 +63,8 @@ static void add_segment(struct head *h, size_t segment)
 {
     ASSERT(segment == 0 || h->segments[segment - 1]); /* H1: they are made in order, and stay */
     bool opens = segment % SEGMENTS_PER_HUGE == 0, fills = (segment + 1) % SEGMENTS_PER_HUGE == 0;
-    struct head_series *s = opens ? mem_alloc_aligned(MEM_HUGE_BYTES, MEM_HUGE_BYTES) : h->segments[segment - 1] + SERIES_PER_SEGMENT;
+    struct head_series *s = opens ? mem_alloc_aligned(MEM_HUGE_BYTES, MEM_HUGE_BYTES)
+                                  : h->segments[segment - 1] + SERIES_PER_SEGMENT;
     if (segment < SEGMENTS_LARGE ? fills : opens)
         mem_make_huge(opens ? s : h->segments[segment + 1 - SEGMENTS_PER_HUGE]);
     memset(s, 0, SEGMENT_BYTES);
@@ -123,14 +124,16 @@ void head_deinit(struct head *h)
 static void lower(_Atomic int64_t *t, int64_t v)
 {
     int64_t was = atomic_load_explicit(t, memory_order_relaxed);
-    while (v < was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed, memory_order_relaxed))
+    while (v < was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed,
+                                                             memory_order_relaxed))
         ;
 }
 
 static void raise(_Atomic int64_t *t, int64_t v)
 {
     int64_t was = atomic_load_explicit(t, memory_order_relaxed);
-    while (v > was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed, memory_order_relaxed))
+    while (v > was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed,
+                                                             memory_order_relaxed))
         ;
 }
 
@@ -190,7 +193,8 @@ static bool same_labels(const struct head *h, const struct head_series *s, struc
     return true;
 }
 
-static struct head_series *find(const struct head *h, struct labels ls, uint32_t hash, uint32_t *slot)
+static struct head_series *find(const struct head *h, struct labels ls, uint32_t hash,
+                                uint32_t *slot)
 {
     size_t cursor = 0;
     for (uint32_t at; (at = memindex_candidate(&h->index, hash, &cursor)) != 0;) {
@@ -219,7 +223,8 @@ static bool take_slot(struct head *h, uint32_t *slot)
     return true;
 }
 
-static struct head_series *create(struct head *h, struct labels ls, uint32_t hash, uint64_t ref, uint32_t *slot)
+static struct head_series *create(struct head *h, struct labels ls, uint32_t hash, uint64_t ref,
+                                  uint32_t *slot)
 {
     size_t got;
     if (ls.n > UINT16_MAX || h->index.next_id >= UINT32_MAX - 1 || !take_slot(h, slot))
@@ -244,8 +249,8 @@ static struct head_series *create(struct head *h, struct labels ls, uint32_t has
     return s;
 }
 
-struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make, bool *created,
-                                    uint32_t *slot)
+struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make,
+                                    bool *created, uint32_t *slot)
 {
     ASSERT(make || ref == 0);
     uint32_t hash = labels_hash32(ls);
@@ -269,7 +274,8 @@ struct labels series_labels_in(const struct head *h, const struct head_series *s
 {
     const struct symtab_entry *texts = symtab_entries(h->index.symbols);
     for (size_t i = 0; i < s->labels_count; i++) {
-        const struct symtab_entry *name = &texts[s->labels[i].name], *value = &texts[s->labels[i].value];
+        const struct symtab_entry *name = &texts[s->labels[i].name],
+                                  *value = &texts[s->labels[i].value];
         v[i] = (struct label){ { name->p, name->n }, { value->p, value->n } };
     }
     return (struct labels){ v, s->labels_count };

@@ -161,7 +161,8 @@ bool isolation_appenders_gone(struct isolation *iso, uint64_t epoch)
 }
 
 /* Nobody of the list who came in `epoch` or before is at a time below mint. */
-static bool none_below(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch, int64_t mint)
+static bool none_below(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch,
+                       int64_t mint)
 {
     bool none = true;
     lock_take(&iso->lock);

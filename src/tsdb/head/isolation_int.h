@@ -23,8 +23,8 @@
 struct isolation_user { /* a reader or an appender; the embedder's memory */
     struct isolation_user *prev, *next;
     uint64_t epoch;
-    int64_t mint;            /* readers: from when they read; appenders: lowest time they may write */
-    uint32_t low, high;      /* readers: below low all is visible, from high on nothing */
+    int64_t mint;       /* readers: from when they read; appenders: lowest time they may write */
+    uint32_t low, high; /* readers: below low all is visible, from high on nothing */
     uint32_t open[OPEN_COMMITS_MAX]; /* in between: these are not */
     uint32_t open_count;
 };

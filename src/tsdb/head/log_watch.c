@@ -14,8 +14,10 @@ static bool begin_renewal(struct head *h, struct wal *w, uint32_t damaged, struc
     struct str dir = buf_view(&w->dir.text);
     struct err err = { 0 };
     counter_add(count, 1);
-    log_error("Files were damaged or removed: the log is written again from memory", LOG_STR("dir", dir), LOG_INT("segment", damaged));
-    if (fs_mkdir_all(h->fs, dir, &err) && wal_flush(w, &err) && (damaged < atomic_load(&w->current_segment) || wal_cut(w, &err)))
+    log_error("Files were damaged or removed: the log is written again from memory",
+              LOG_STR("dir", dir), LOG_INT("segment", damaged));
+    if (fs_mkdir_all(h->fs, dir, &err) && wal_flush(w, &err) &&
+        (damaged < atomic_load(&w->current_segment) || wal_cut(w, &err)))
         return true;
     log_error("Writing the log again failed", LOG_ERR(&err));
     return false;
@@ -42,7 +44,8 @@ static bool watch_log(struct head *h, enum wal_look how, struct log_cut *cut)
         upto = h->checkpoint.next_segment;
     }
     const uint32_t current = atomic_load(&h->wal.current_segment);
-    if (upto < now.next_segment && now.next_segment <= current) /* the new checkpoint is to be the last */
+    if (upto < now.next_segment &&
+        now.next_segment <= current) /* the new checkpoint is to be the last */
         upto = now.next_segment;
     if (!begin_renewal(h, &h->wal, upto, &h->stats.wal_corruptions))
         return false;
@@ -55,7 +58,9 @@ bool head_watch_files(struct head *h, enum wal_look how, struct log_cut *cut)
 {
     struct err err = { 0 };
     uint32_t damaged = 0;
-    const bool chunks_went = mapper_watch(&h->mapper) && !h->o.log_only; /* after a power cut or a repair they may have had more than the logs */
+    const bool chunks_went =
+        mapper_watch(&h->mapper) &&
+        !h->o.log_only; /* after a power cut or a repair they may have had more than the logs */
     if (chunks_went)
         h->checkpoint.hash++; /* as if it were damaged */
     if (h->has_wbl && (wal_find_damage(&h->wbl, how, &damaged) || chunks_went) &&

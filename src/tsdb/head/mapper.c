@@ -61,13 +61,14 @@ static bool map_file(struct mapper *m, struct mapper_file *f, struct err *err)
 static int by_number(const void *x, const void *y)
 {
     const struct mapper_file *const *a = x, *const *b = y;
-    return (*a)->number < (*b)->number ? -1 : (*a)->number > (*b)->number;
+    return (*a)->number<(*b)->number ? -1 : (*a)->number>(*b)->number;
 }
 
 static bool is_unbegun(struct str name)
 {
     uint32_t number;
-    return str_ends(name, STR(SUFFIX_TMP)) && name_number(str_sub(name, 0, name.n - strlen(SUFFIX_TMP)), &number);
+    return str_ends(name, STR(SUFFIX_TMP)) &&
+           name_number(str_sub(name, 0, name.n - strlen(SUFFIX_TMP)), &number);
 }
 
 static bool list_files(struct mapper *m, struct err *err)
@@ -84,7 +85,8 @@ static bool list_files(struct mapper *m, struct err *err)
             continue;
         struct mapper_file *f = add_file(m, number);
         f->finished = true;
-        ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) && m->fs->size(m->fs, f->file, &f->size, err);
+        ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) &&
+             m->fs->size(m->fs, f->file, &f->size, err);
     }
     mem_sort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
     buf_deinit(&names);
@@ -116,8 +118,9 @@ static bool check_order(const struct mapper *m, struct err *err)
         struct str dir = buf_view(&m->dir.text);
         if (b != a + 1)
             return err_set(err, ERR_CORRUPT,
-                           "found unsequential head chunk files %.*s/%06u (index: %u) and %.*s/%06u (index: %u)", STR_ARG(dir),
-                           a, a, STR_ARG(dir), b, b);
+                           "found unsequential head chunk files %.*s/%06u (index: %u) and "
+                           "%.*s/%06u (index: %u)",
+                           STR_ARG(dir), a, a, STR_ARG(dir), b, b);
     }
     return true;
 }
@@ -125,7 +128,8 @@ static bool check_order(const struct mapper *m, struct err *err)
 static bool check_size(const struct mapper *m, const struct mapper_file *f, struct err *err)
 {
     return f->size >= HEAD_HEADER_BYTES ||
-           err_set(err, ERR_CORRUPT, "%s: invalid head chunk file header: invalid size", FILE_PATH(m, f->number).p);
+           err_set(err, ERR_CORRUPT, "%s: invalid head chunk file header: invalid size",
+                   FILE_PATH(m, f->number).p);
 }
 
 static bool check_header(struct mapper *m, const struct mapper_file *f, struct err *err)
@@ -136,8 +140,10 @@ static bool check_header(struct mapper *m, const struct mapper_file *f, struct e
     if (!check_size(m, f, err) || !m->fs->read(m->fs, f->file, 0, head, sizeof head, &got, err))
         return false;
     if (get_be32(head) != HEAD_MAGIC)
-        return err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(p), get_be32(head));
-    return head[4] == HEAD_VERSION || err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(p), head[4]);
+        return err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(p),
+                       get_be32(head));
+    return head[4] == HEAD_VERSION ||
+           err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(p), head[4]);
 }
 
 /* One without room for its header ends the opening, as upstream; other damage costs a writer the chunks from there on. */
@@ -151,13 +157,15 @@ static bool check_files(struct mapper *m, struct err *err)
 
 bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only, struct err *err)
 {
-    *m = (struct mapper){ .fs = fs, .cut_next = true, .file_bytes = MAPPER_FILE_BYTES_MAX, .read_only = read_only };
+    *m = (struct mapper){
+        .fs = fs, .cut_next = true, .file_bytes = MAPPER_FILE_BYTES_MAX, .read_only = read_only
+    };
     lock_init(&m->lock);
     path_set(&m->dir, "%.*s", STR_ARG(dir));
     if (read_only && !fs_exists(fs, dir))
         return true;
-    if ((read_only || fs->mkdir(fs, dir, err)) && list_files(m, err) && (read_only || drop_unbegun(m, err)) && check_order(m, err) &&
-        check_files(m, err))
+    if ((read_only || fs->mkdir(fs, dir, err)) && list_files(m, err) &&
+        (read_only || drop_unbegun(m, err)) && check_order(m, err) && check_files(m, err))
         return true;
     mapper_close(m);
     return false;
@@ -282,13 +290,16 @@ static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file,
     put_be32(head, HEAD_MAGIC);
     head[4] = HEAD_VERSION;
     *file = NULL;
-    bool ok = fs_mkdir_all(fs, buf_view(&m->dir.text), err) && fs->open(fs, unbegun, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, file, err) &&
+    bool ok = fs_mkdir_all(fs, buf_view(&m->dir.text), err) &&
+              fs->open(fs, unbegun, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, file, err) &&
               fs->write(fs, *file, 0, head, sizeof head, err) && fs->sync(fs, *file, err) &&
               fs->rename(fs, unbegun, final, err) && fs->sync_dir(fs, buf_view(&m->dir.text), err);
     if (!ok && *file) {
         fs->close(fs, *file);
         *file = NULL;
-        if (!fs->remove(fs, unbegun, &ignored)) /* by its first name it is removed at the next opening; by its last it is whole */
+        if (!fs->remove(
+                fs, unbegun,
+                &ignored)) /* by its first name it is removed at the next opening; by its last it is whole */
             (void)!fs->remove(fs, final, &ignored);
     }
     return ok;
@@ -381,11 +392,16 @@ bool mapper_watch(struct mapper *m)
         if (!f.file)
             break;
         struct str p = FILE_PATH(m, f.number);
-        if (m->fs->stat(m->fs, p, &st, &err) ? st.size_bytes >= f.size || st.size_bytes == sizeof mark : err.code != ERR_NOT_FOUND)
+        if (m->fs->stat(m->fs, p, &st, &err)
+                ? st.size_bytes >= f.size || st.size_bytes == sizeof mark
+                : err.code != ERR_NOT_FOUND)
             continue;
         *(err.code == ERR_NOT_FOUND ? &removed : &cut_short) = true;
-        log_error("A file of chunks was removed or cut: the next start takes its samples from the log", LOG_STR("file", p));
-        if (!fs_mkdir_all(m->fs, buf_view(&m->dir.text), &err) || !fs_replace_file(m->fs, p, str_of((const char *)mark, sizeof mark), &err))
+        log_error(
+            "A file of chunks was removed or cut: the next start takes its samples from the log",
+            LOG_STR("file", p));
+        if (!fs_mkdir_all(m->fs, buf_view(&m->dir.text), &err) ||
+            !fs_replace_file(m->fs, p, str_of((const char *)mark, sizeof mark), &err))
             log_error("Marking the file failed", LOG_ERR(&err));
     }
     return removed && !cut_short;
@@ -409,7 +425,8 @@ void mapper_close(struct mapper *m)
 
 /* ---- reading ---- */
 
-static bool parse(const uint8_t *p, size_t n, uint8_t *encoding, struct str *bytes, size_t *need, struct err *err)
+static bool parse(const uint8_t *p, size_t n, uint8_t *encoding, struct str *bytes, size_t *need,
+                  struct err *err)
 {
     struct cursor c = cursor_of(p, n);
     take_bytes(&c, CHUNK_PLACE_BYTES);
@@ -441,8 +458,8 @@ static struct mapper_file *find_file(const struct mapper *m, uint32_t number)
 }
 
 /* From a file that is being written, or could not be mapped. */
-static bool read_file(struct mapper *m, struct mapper_file *f, uint64_t at, struct buf *scratch, uint8_t *encoding,
-                      struct str *bytes, struct err *err)
+static bool read_file(struct mapper *m, struct mapper_file *f, uint64_t at, struct buf *scratch,
+                      uint8_t *encoding, struct str *bytes, struct err *err)
 {
     size_t want = READ_BYTES, need = 0, got = 0;
     for (int i = 0; i < 2; i++) {
@@ -458,7 +475,8 @@ static bool read_file(struct mapper *m, struct mapper_file *f, uint64_t at, stru
     return err_set(err, ERR_CORRUPT, "head chunk reference past the end of file %u", f->number);
 }
 
-bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding, struct str *bytes, struct err *err)
+bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding,
+                 struct str *bytes, struct err *err)
 {
     uint64_t at = ref & 0xffffffffu;
     size_t need = 0;
@@ -466,14 +484,16 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
     struct mapper_file *f = find_file(m, (uint32_t)(ref >> 32));
     if (!f || at < HEAD_HEADER_BYTES) {
         lock_give(&m->lock);
-        return err_set(err, ERR_CORRUPT, "head chunk file index %u does not exist on disk", (unsigned)(ref >> 32));
+        return err_set(err, ERR_CORRUPT, "head chunk file index %u does not exist on disk",
+                       (unsigned)(ref >> 32));
     }
     bool ok = true, in_memory = !f->finished && at >= f->size;
     if (in_memory) {
         if (at - f->size >= m->pending.n)
-            ok = err_set(err, ERR_CORRUPT, "head chunk reference past the end of file %u", f->number);
-        ok = ok && parse((const uint8_t *)m->pending.p + (at - f->size), m->pending.n - (size_t)(at - f->size), encoding,
-                         bytes, &need, err);
+            ok = err_set(err, ERR_CORRUPT, "head chunk reference past the end of file %u",
+                         f->number);
+        ok = ok && parse((const uint8_t *)m->pending.p + (at - f->size),
+                         m->pending.n - (size_t)(at - f->size), encoding, bytes, &need, err);
         buf_reset(scratch);
         if (ok) {
             buf_str(scratch, *bytes);
@@ -490,8 +510,10 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
         return ok;
     if (!map.p)
         return read_file(m, f, at, scratch, encoding, bytes, err);
-    if (at >= map.n || !parse(map.p + at, map.n - (size_t)at, encoding, bytes, &need, err) || need > map.n - at)
-        return err_set(err, ERR_CORRUPT, "head chunk at %llu of file %u is damaged", (unsigned long long)at, f->number);
+    if (at >= map.n || !parse(map.p + at, map.n - (size_t)at, encoding, bytes, &need, err) ||
+        need > map.n - at)
+        return err_set(err, ERR_CORRUPT, "head chunk at %llu of file %u is damaged",
+                       (unsigned long long)at, f->number);
     return true;
 }
 
@@ -507,7 +529,8 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
     while (n < m->files_count && m->files[n]->number < lowest && m->files[n]->finished)
         n++;
     if (n) {
-        m->dropped = mem_realloc_array(m->dropped, m->dropped_count + n, sizeof(struct mapper_file *));
+        m->dropped =
+            mem_realloc_array(m->dropped, m->dropped_count + n, sizeof(struct mapper_file *));
         for (size_t i = 0; i < n; i++) {
             /* If it stays, it is found and removed again at the next opening, when nothing refers to it. */
             (void)!m->fs->remove(m->fs, FILE_PATH(m, m->files[i]->number), &ignored);

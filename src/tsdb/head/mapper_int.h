@@ -30,15 +30,16 @@ struct mapper {
     size_t files_count;
     struct mapper_file **dropped;
     size_t dropped_count;
-    struct buf pending;  /* of the open file, from its `size` on */
-    bool cut_next;       /* begin a new file with the next chunk */
+    struct buf pending; /* of the open file, from its `size` on */
+    bool cut_next;      /* begin a new file with the next chunk */
     bool stalled;
-    bool read_only;      /* nothing on disk changes: what is written stays in memory */
+    bool read_only; /* nothing on disk changes: what is written stays in memory */
     uint32_t skip;
     _Atomic uint64_t pending_bytes;
     uint64_t file_bytes;
 };
-MUST_CHECK bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only, struct err *err);
+MUST_CHECK bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only,
+                            struct err *err);
 void mapper_close(struct mapper *m); /* flushes */
 
 struct mapped_chunk {
@@ -49,20 +50,23 @@ struct mapped_chunk {
 };
 typedef void mapped_visit(void *arg, const struct mapped_chunk *c);
 /* Shows all chunks in file order. ERR_CORRUPT: damage in file *bad; chunks before it were shown. */
-MUST_CHECK bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad, struct err *err);
+MUST_CHECK bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad,
+                            struct err *err);
 /* Removes file `number` and all later ones, or, with number 0, all. */
 MUST_CHECK bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err);
 
 /* Writes a chunk; its reference. Never fails: what the disk does not take stays in memory. */
 uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str bytes);
 /* The chunk at ref: encoding and bytes, which point into a mapping or into scratch. */
-MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding, struct str *bytes,
-                            struct err *err);
+MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding,
+                            struct str *bytes, struct err *err);
 /* Drops files below the one that `lowest` (a file number) names; the open one stays, but the next chunk begins another. */
 void mapper_truncate(struct mapper *m, uint32_t lowest);
 void mapper_free_dropped(struct mapper *m); /* no reader has references to them any more */
 bool mapper_flush(struct mapper *m, struct err *err); /* false: stalled */
-MUST_CHECK bool mapper_sync(struct mapper *m, struct err *err); /* and on disk: a start from a snapshot does not look for them in the log */
+MUST_CHECK bool mapper_sync(
+    struct mapper *m,
+    struct err *err); /* and on disk: a start from a snapshot does not look for them in the log */
 /* Marks files that somebody removed or cut, for the next start. True: some were removed, and can still be read. On the thread that truncates. */
 bool mapper_watch(struct mapper *m);
 static inline uint64_t mapper_pending_bytes(struct mapper *m)

@@ -18,7 +18,8 @@
 
 static void id_list_push(struct id_list *l, uint32_t id)
 {
-    ASSERT(l->n == 0 || id_list_at(l)[l->n - 1] <= id); /* X1; a damaged log may give a series a pair twice */
+    ASSERT(l->n == 0 ||
+           id_list_at(l)[l->n - 1] <= id); /* X1; a damaged log may give a series a pair twice */
     if (l->capacity == 0 && l->n < ARRAY_LEN(l->u.few)) {
         l->u.few[l->n++] = id;
         return;
@@ -217,12 +218,14 @@ static void forget_recent(struct memindex *ix)
     memset(ix->recent, 0, sizeof ix->recent);
 }
 
-static bool intern_recent(struct memindex *ix, size_t place, const struct label *l, struct sym_pair *pair)
+static bool intern_recent(struct memindex *ix, size_t place, const struct label *l,
+                          struct sym_pair *pair)
 {
     if (place >= RECENT_PAIRS || !ix->recent[place].known)
         return false;
     *pair = ix->recent[place].pair;
-    if (!str_eq(memindex_text(ix, pair->value), l->value) || !str_eq(memindex_text(ix, pair->name), l->name))
+    if (!str_eq(memindex_text(ix, pair->value), l->value) ||
+        !str_eq(memindex_text(ix, pair->name), l->name))
         return false;
     symtab_retain(ix->symbols, pair->name);
     symtab_retain(ix->symbols, pair->value);
@@ -275,7 +278,8 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
     return e;
 }
 
-uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
+uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
+                      const struct sym_pair *pairs, size_t n)
 {
     ASSERT(ix->next_id < UINT32_MAX); /* X1 */
     uint32_t id = ix->next_id++;
@@ -286,7 +290,8 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const s
         struct recent_pair *r = i < RECENT_PAIRS ? &ix->recent[i] : NULL;
         if (r && !(r->known && r->pair.name == pairs[i].name && r->pair.value == pairs[i].value))
             r = NULL;
-        struct index_entry *e = r && r->entry ? r->entry : entry_get(ix, pairs[i].name, pairs[i].value);
+        struct index_entry *e =
+            r && r->entry ? r->entry : entry_get(ix, pairs[i].name, pairs[i].value);
         if (r)
             r->entry = e;
         id_list_push(&e->ids, id);
@@ -296,7 +301,8 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const s
 
 /* ---- removing ---- */
 
-void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
+void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash,
+                     const struct sym_pair *pairs, size_t n)
 {
     ASSERT(memindex_slot(ix, id) == slot + 1);
     table_remove(ix, hash, slot + 1);
@@ -380,7 +386,8 @@ static void merge_values(struct memindex *ix, struct name_entry *n)
     size_t fresh = n->count - n->merged, i = 0, j = 0, k = 0;
     if (fresh == 0)
         return;
-    struct index_entry **tail = mem_dup(n->values + n->merged, fresh * sizeof(struct index_entry *));
+    struct index_entry **tail =
+        mem_dup(n->values + n->merged, fresh * sizeof(struct index_entry *));
     struct index_entry **out = mem_alloc_array(n->count, sizeof(struct index_entry *));
     qsort_r(tail, fresh, sizeof(struct index_entry *), by_value, ix);
     while (i < n->merged || j < fresh) {
@@ -411,7 +418,8 @@ void memindex_values_done(struct memindex *ix)
     lock_give(&ix->values_lock);
 }
 
-const struct index_entry *memindex_entry(const struct memindex *ix, struct str name, struct str value)
+const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
+                                         struct str value)
 {
     sym n = symtab_find(ix->symbols, name), v = symtab_find(ix->symbols, value);
     if (n == UINT32_MAX || v == UINT32_MAX)
@@ -431,8 +439,8 @@ static struct postings *list_of(struct arena *a, const struct id_list *l)
     return postings_list(a, id_list_at(l), l->n);
 }
 
-static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name, struct str value,
-                                     struct err *err)
+static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name,
+                                     struct str value, struct err *err)
 {
     (void)err;
     const struct index_entry *e = memindex_entry(index_of(s), name, value);
@@ -445,7 +453,8 @@ static struct postings *source_all(struct postings_source *s, struct arena *a, s
     return list_of(a, &index_of(s)->all);
 }
 
-static size_t first_with_prefix(const struct memindex *ix, struct index_entry **v, size_t n, struct str prefix)
+static size_t first_with_prefix(const struct memindex *ix, struct index_entry **v, size_t n,
+                                struct str prefix)
 {
     size_t low = 0, high = n;
     while (low < high) {
@@ -458,8 +467,9 @@ static size_t first_with_prefix(const struct memindex *ix, struct index_entry **
     return low;
 }
 
-static bool source_values(struct postings_source *s, struct str name, struct str prefix, value_wanted *wanted,
-                          const void *arg, struct value_list *out, struct err *err)
+static bool source_values(struct postings_source *s, struct str name, struct str prefix,
+                          value_wanted *wanted, const void *arg, struct value_list *out,
+                          struct err *err)
 {
     struct memindex *ix = index_of(s);
     bool ok = true;

@@ -59,7 +59,7 @@ struct memindex {
     struct symtab *symbols;
     struct hash_slot *table;
     size_t table_count, table_capacity;
-    uint32_t **pages;   /* id -> slot + 1, in pages; 0: gone */
+    uint32_t **pages; /* id -> slot + 1, in pages; 0: gone */
     uint32_t *page_used;
     size_t pages_count;
     uint32_t next_id;
@@ -79,9 +79,11 @@ uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cu
 /* Interns the labels into `pairs` (ls.n of them). */
 void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs);
 /* Adds a series; its new id. The caller has seen that one is left. */
-uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n);
+uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
+                      const struct sym_pair *pairs, size_t n);
 /* Takes a series out of the tables and marks its pairs; the lists follow with memindex_sweep(). Symbols stay interned. */
-void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n);
+void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash,
+                     const struct sym_pair *pairs, size_t n);
 void memindex_sweep(struct memindex *ix);
 void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs, size_t n);
 
@@ -98,6 +100,7 @@ static inline struct str memindex_text(const struct memindex *ix, sym s)
  * locked meanwhile. */
 struct index_entry **memindex_values(struct memindex *ix, struct str name, size_t *n);
 void memindex_values_done(struct memindex *ix);
-const struct index_entry *memindex_entry(const struct memindex *ix, struct str name, struct str value);
+const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
+                                         struct str value);
 
 #endif

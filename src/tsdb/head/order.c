@@ -6,7 +6,8 @@
 #include "base/mem.h"
 
 struct entry {
-    struct sym_pair label; /* the one that is looked at; of a series that has no more: zeros, which are empty texts and come first */
+    struct sym_pair
+        label; /* the one that is looked at; of a series that has no more: zeros, which are empty texts and come first */
     uint32_t slot;
 };
 struct part {
@@ -18,7 +19,9 @@ static int pair_compare(const struct head *h, struct sym_pair x, struct sym_pair
 {
     if (x.name != y.name)
         return str_cmp(memindex_text(&h->index, x.name), memindex_text(&h->index, y.name));
-    return x.value == y.value ? 0 : str_cmp(memindex_text(&h->index, x.value), memindex_text(&h->index, y.value));
+    return x.value == y.value
+               ? 0
+               : str_cmp(memindex_text(&h->index, x.value), memindex_text(&h->index, y.value));
 }
 
 int series_compare(const struct head *h, const struct head_series *a, const struct head_series *b)
@@ -59,7 +62,8 @@ static void split(const struct head *h, struct part p, struct sym_pair pivot, st
         p.v[to] = e;
         i += order <= 0;
     }
-    ASSERT(before < after); /* the pivot is among them, so each part is less than the whole or goes deeper */
+    ASSERT(before <
+           after); /* the pivot is among them, so each part is less than the whole or goes deeper */
     out[0] = (struct part){ p.v, before, p.depth };
     out[1] = (struct part){ p.v + before, after - before, p.depth + 1 };
     out[2] = (struct part){ p.v + after, p.n - after, p.depth };

@@ -24,7 +24,8 @@ static struct piece *add(struct pool *p, struct piece *newest)
     return fresh;
 }
 
-void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at, const uint8_t *bytes, size_t n)
+void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at,
+                  const uint8_t *bytes, size_t n)
 {
     ASSERT(at <= had && had - at <= 1);
     ASSERT((had == 0) == (*newest == NULL)); /* P1 */

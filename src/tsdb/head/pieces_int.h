@@ -28,7 +28,8 @@ static inline size_t piece_room(size_t i)
     return (i < PIECE_FIRST ? PIECE_FIRST : PIECE_LATER) - piece_place(i);
 }
 /* Writes n bytes from index `at` on over what is there and behind it. `had` is the length so far, and at <= had. */
-void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at, const uint8_t *bytes, size_t n);
+void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at,
+                  const uint8_t *bytes, size_t n);
 void pieces_copy(const struct piece *newest, size_t had, uint8_t *out);
 void pieces_free(struct pool *p, struct piece **newest); /* leaves NULL */
 

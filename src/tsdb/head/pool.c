@@ -7,13 +7,16 @@
 #include <string.h>
 
 #define SLAB_BYTES (64u << 10)
-#define LARGE_POOL (4u << 20) /* from here on slabs are cut from huge pages: what is in them is met in no order */
+#define LARGE_POOL                                                                                 \
+    (4u << 20) /* from here on slabs are cut from huge pages: what is in them is met in no order */
 
 _Static_assert(SLAB_BYTES % POOL_LINE == 0, "blocks of a line do not cross one");
 _Static_assert(MEM_HUGE_BYTES % SLAB_BYTES == 0, "a huge page is cut into whole slabs");
 
-static const uint16_t class_bytes[POOL_CLASSES] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224,
-                                                    256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, POOL_BLOCK_MAX };
+static const uint16_t class_bytes[POOL_CLASSES] = {
+    16,  32,  48,  64,  80,  96,  112, 128, 160,  192,  224,
+    256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, POOL_BLOCK_MAX
+};
 
 static size_t class_of(size_t size)
 {
@@ -50,8 +53,10 @@ static uint8_t *new_slab(struct pool *p)
         bool large = p->slabs_count >= LARGE_POOL / SLAB_BYTES;
         p->uncut_bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
         if ((p->slabs_count & (p->slabs_count - 1)) == 0)
-            p->slabs = mem_realloc_array(p->slabs, p->slabs_count ? 2 * p->slabs_count : 1, sizeof(void *));
-        p->slabs[p->slabs_count++] = mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, p->uncut_bytes);
+            p->slabs = mem_realloc_array(p->slabs, p->slabs_count ? 2 * p->slabs_count : 1,
+                                         sizeof(void *));
+        p->slabs[p->slabs_count++] =
+            mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, p->uncut_bytes);
         if (large)
             mem_make_huge(p->slabs[p->slabs_count - 1]);
     }
@@ -99,7 +104,7 @@ void pool_give(struct pool *p, void *block, size_t got)
     }
     struct pool_class *c = &p->classes[class_of(got)];
     lock_take(&c->lock);
-    ASSERT(c->slab != NULL); /* the class has lent something */
+    ASSERT(c->slab != NULL);  /* the class has lent something */
     ASSERT(c->free != block); /* given twice */
     memcpy(block, &c->free, sizeof c->free);
     c->free = block;

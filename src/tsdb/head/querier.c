@@ -25,7 +25,8 @@ struct head_view {
     struct head_querier *q;
     uint32_t slot;
     bool repeats;
-    bool has_newest;      /* the newest sample of all is that of the range, and nothing else is asked for */
+    bool
+        has_newest; /* the newest sample of all is that of the range, and nothing else is asked for */
     struct recent_sample newest;
 };
 struct head_set {
@@ -53,8 +54,8 @@ static void drop_hidden(struct columns *out, size_t hidden)
 }
 
 /* In the rare case that samples of full chunks must be hidden, those chunks are read whole first. */
-static bool read_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint, int64_t maxt,
-                             struct columns *out, struct err *err)
+static bool read_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint,
+                             int64_t maxt, struct columns *out, struct err *err)
 {
     ASSERT(v->open_encoding == CHUNK_NONE); /* what is hidden is the newest */
     struct columns all = { 0 };
@@ -81,8 +82,8 @@ static bool read_full_hidden(struct head_querier *q, const struct series_view *v
     return ok;
 }
 
-static bool read_in_order(struct head_querier *q, const struct series_view *v, int64_t mint, int64_t maxt,
-                          struct columns *out, struct err *err)
+static bool read_in_order(struct head_querier *q, const struct series_view *v, int64_t mint,
+                          int64_t maxt, struct columns *out, struct err *err)
 {
     uint8_t encoding;
     struct str bytes;
@@ -96,11 +97,12 @@ static bool read_in_order(struct head_querier *q, const struct series_view *v, i
                 return false;
         }
     }
-    return v->open_encoding == CHUNK_NONE || chunk_decode(v->open_encoding, v->open, mint, maxt, out, err);
+    return v->open_encoding == CHUNK_NONE ||
+           chunk_decode(v->open_encoding, v->open, mint, maxt, out, err);
 }
 
-static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t n0, size_t hn0, int64_t mint, int64_t maxt,
-                     struct columns *out, struct err *err)
+static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t n0, size_t hn0,
+                     int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     uint8_t encoding;
     struct str bytes;
@@ -155,7 +157,8 @@ static struct series_view look(const struct head_view *v, int64_t mint, int64_t 
 static bool is_plain(const struct head_view *v, const struct head_series *s)
 {
     const struct series_extra *x = s->extra;
-    return s->open == OPEN_FLOAT && (!x || x->gone.n + x->ooo.n + x->ooo_chunks_count == 0) && series_all_visible(v->q->h, s, v->slot, &v->q->user);
+    return s->open == OPEN_FLOAT && (!x || x->gone.n + x->ooo.n + x->ooo_chunks_count == 0) &&
+           series_all_visible(v->q->h, s, v->slot, &v->q->user);
 }
 
 static bool read_recent(const struct head_view *v, int64_t mint, int64_t maxt, struct columns *out)
@@ -169,7 +172,8 @@ static bool read_recent(const struct head_view *v, int64_t mint, int64_t maxt, s
     return known;
 }
 
-static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt, const struct columns *out, size_t n0)
+static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt,
+                        const struct columns *out, size_t n0)
 {
     struct head *h = v->q->h;
     const struct head_series *s = head_at(h, v->slot);
@@ -180,7 +184,8 @@ static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt, c
     lock_give(lock);
 }
 
-static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                      struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
     size_t n0 = out->n, hn0 = out->hn;
@@ -193,7 +198,8 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     if (v->repeats && read_recent(v, mint, maxt, out))
         return true;
     const struct series_view seen = look(v, mint, maxt);
-    if (!read_in_order(v->q, &seen, mint, maxt, out, err) || !read_ooo(v->q, &seen, n0, hn0, mint, maxt, out, err))
+    if (!read_in_order(v->q, &seen, mint, maxt, out, err) ||
+        !read_ooo(v->q, &seen, n0, hn0, mint, maxt, out, err))
         return err_wrap(err, "head");
     columns_drop_intervals(out, n0, hn0, &seen.gone);
     if (v->repeats && out->hn == hn0)
@@ -201,21 +207,26 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     return true;
 }
 
-bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit, void *arg, struct err *err)
+bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone,
+                     chunk_visit *visit, void *arg, struct err *err)
 {
     if (intervals_contain(gone, c->mint, c->maxt))
         return true;
-    return intervals_overlap(gone, c->mint, c->maxt) ? chunk_without(c, gone, visit, arg, err) : visit(arg, c, err);
+    return intervals_overlap(gone, c->mint, c->maxt) ? chunk_without(c, gone, visit, arg, err)
+                                                     : visit(arg, c, err);
 }
 
-static bool show_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int64_t maxt, const struct intervals *gone,
-                        chunk_visit *visit, void *arg, struct err *err)
+static bool show_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int64_t maxt,
+                        const struct intervals *gone, chunk_visit *visit, void *arg,
+                        struct err *err)
 {
     struct encoded_chunk c = { .mint = mint, .maxt = maxt };
-    return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) && head_show_chunk(&c, gone, visit, arg, err);
+    return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) &&
+           head_show_chunk(&c, gone, visit, arg, err);
 }
 
-static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                        void *arg, struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
     stay_inside(&v->q->base, &mint, &maxt);
@@ -223,14 +234,16 @@ static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_v
     bool ok = true;
     for (size_t i = 0; ok && i < seen.full_count; i++) {
         const struct head_chunk *c = &seen.full[i];
-        ok = show_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &seen.gone, visit, arg, err);
+        ok = show_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &seen.gone, visit, arg,
+                         err);
     }
     if (ok && seen.open_encoding != CHUNK_NONE) {
         struct encoded_chunk c = { seen.open_mint, seen.open_maxt, seen.open_encoding, seen.open };
         ok = head_show_chunk(&c, &seen.gone, visit, arg, err);
     }
     for (size_t i = 0; ok && i < seen.ooo_count; i++)
-        ok = show_mapped(v->q, seen.ooo[i].ref, seen.ooo[i].mint, seen.ooo[i].maxt, &seen.gone, visit, arg, err);
+        ok = show_mapped(v->q, seen.ooo[i].ref, seen.ooo[i].mint, seen.ooo[i].maxt, &seen.gone,
+                         visit, arg, err);
     struct raw_samples open = { .v = seen.ooo_open, .n = seen.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
@@ -312,7 +325,10 @@ static bool fill_ready(struct head_set *set, struct err *err)
     prefetch(set, n);
     for (; n > 0 && set->ready_n < set->left; n--) {
         struct head_view *v = &views[set->ready_n];
-        *v = (struct head_view){ .base = { .ops = &view_ops }, .q = q, .slot = set->slots[set->at++], .repeats = set->repeats };
+        *v = (struct head_view){ .base = { .ops = &view_ops },
+                                 .q = q,
+                                 .slot = set->slots[set->at++],
+                                 .repeats = set->repeats };
         const struct head_series *s = head_at(q->h, v->slot);
         ASSERT(s->labels != NULL); /* Q1: it may have died, but is not freed */
         stripe_change(&held, head_stripe(q->h, s));
@@ -343,7 +359,8 @@ static const struct series_set_ops set_ops = { .next = set_next };
 
 /* ---- selecting ---- */
 
-bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots, size_t *n, struct err *err)
+bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
+                   size_t *n, struct err *err)
 {
     struct postings *p = postings_for_matchers(&h->index.source, a, ms, err);
     if (!p)
@@ -381,12 +398,14 @@ static struct head_querier *querier_of(struct querier *q)
     return container_of(q, struct head_querier, base);
 }
 
-static bool head_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints,
-                        struct series_set **out, struct err *err)
+static bool head_select(struct querier *base, const struct matchers *ms,
+                        const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     struct head_querier *q = querier_of(base);
     struct head_set *set = ARENA_NEW(base->arena, struct head_set);
-    *set = (struct head_set){ .base = { .ops = &set_ops }, .q = q, .left = hints && hints->limit ? hints->limit : SIZE_MAX,
+    *set = (struct head_set){ .base = { .ops = &set_ops },
+                              .q = q,
+                              .left = hints && hints->limit ? hints->limit : SIZE_MAX,
                               .newest = hints && hints->newest };
     rwlock_take_read(&q->h->index_lock);
     bool known = selections_get(q->h, ms, base->arena, &set->slots, &set->n);
@@ -416,7 +435,8 @@ static int by_sym(const void *x, const void *y)
 }
 
 /* Distinct syms as sorted texts. */
-static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit, struct strs *out, struct err *err)
+static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit, struct strs *out,
+                         struct err *err)
 {
     size_t unique = 0;
     mem_sort(v, n, sizeof *v, by_sym);
@@ -435,8 +455,8 @@ static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit,
     return true;
 }
 
-static bool values_of_name(struct head_querier *q, struct str name, const struct matchers *ms, size_t limit,
-                           struct strs *out, struct err *err)
+static bool values_of_name(struct head_querier *q, struct str name, const struct matchers *ms,
+                           size_t limit, struct strs *out, struct err *err)
 {
     size_t n;
     struct index_entry **v = memindex_values(&q->h->index, name, &n);
@@ -454,8 +474,8 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
 }
 
 /* Syms of the values of `name` (or, with name.p NULL, of all names) of the series that match. */
-static bool gather_syms(struct head_querier *q, const struct matchers *ms, struct str name, sym **v, size_t *n,
-                        struct err *err)
+static bool gather_syms(struct head_querier *q, const struct matchers *ms, struct str name, sym **v,
+                        size_t *n, struct err *err)
 {
     struct head *h = q->h;
     uint32_t *slots;
@@ -479,8 +499,8 @@ static bool gather_syms(struct head_querier *q, const struct matchers *ms, struc
     return true;
 }
 
-static bool head_label_values(struct querier *base, struct str name, const struct matchers *ms, size_t limit,
-                              struct strs *out, struct err *err)
+static bool head_label_values(struct querier *base, struct str name, const struct matchers *ms,
+                              size_t limit, struct strs *out, struct err *err)
 {
     struct head_querier *q = querier_of(base);
     bool others = false, ok;
@@ -502,8 +522,8 @@ static bool head_label_values(struct querier *base, struct str name, const struc
     return ok;
 }
 
-static bool head_label_names(struct querier *base, const struct matchers *ms, size_t limit, struct strs *out,
-                             struct err *err)
+static bool head_label_names(struct querier *base, const struct matchers *ms, size_t limit,
+                             struct strs *out, struct err *err)
 {
     struct head_querier *q = querier_of(base);
     sym *v = NULL;
@@ -531,11 +551,13 @@ static bool head_exemplars(struct querier *base, const struct matchers *sets, si
                            struct exemplar_series **out, size_t *n, struct err *err)
 {
     struct head_querier *q = querier_of(base);
-    return exemplar_ring_select(q->h->exemplars, sets, sets_count, base->mint, base->maxt, base->arena, out, n) ||
+    return exemplar_ring_select(q->h->exemplars, sets, sets_count, base->mint, base->maxt,
+                                base->arena, out, n) ||
            out_of_memory(err);
 }
 
-static bool head_querier_metadata(struct querier *base, struct labels labels, struct series_metadata *out)
+static bool head_querier_metadata(struct querier *base, struct labels labels,
+                                  struct series_metadata *out)
 {
     struct head_querier *q = querier_of(base);
     bool created, found = false;
@@ -547,7 +569,8 @@ static bool head_querier_metadata(struct querier *base, struct labels labels, st
     lock_take(lock);
     if (s->extra && s->extra->metadata) {
         const struct series_metadata *m = s->extra->metadata;
-        *out = (struct series_metadata){ m->type, arena_str(base->arena, m->unit), arena_str(base->arena, m->help) };
+        *out = (struct series_metadata){ m->type, arena_str(base->arena, m->unit),
+                                         arena_str(base->arena, m->help) };
         found = true;
     }
     lock_give(lock);

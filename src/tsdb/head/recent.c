@@ -20,7 +20,8 @@ void recents_deinit(struct recents *r)
 
 static struct recent **place_of(struct head *h, uint32_t slot)
 {
-    struct recent **segment = atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
+    struct recent **segment =
+        atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
     return segment ? &segment[slot % SERIES_PER_SEGMENT] : NULL;
 }
 
@@ -29,7 +30,8 @@ static struct recent **make_place(struct head *h, uint32_t slot)
     struct recent **fresh, **none = NULL;
     if (!place_of(h, slot)) { /* the segment's other series have other stripes */
         fresh = mem_alloc_array(SERIES_PER_SEGMENT, sizeof *fresh);
-        if (!atomic_compare_exchange_strong(&h->recents.segments[slot / SERIES_PER_SEGMENT], &none, fresh))
+        if (!atomic_compare_exchange_strong(&h->recents.segments[slot / SERIES_PER_SEGMENT], &none,
+                                            fresh))
             mem_free(fresh);
     }
     return place_of(h, slot);
@@ -53,7 +55,8 @@ static void push(struct recent *r, int64_t t, double v)
     r->v[r->n++] = (struct recent_sample){ t, v };
 }
 
-bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint, int64_t maxt, struct columns *out)
+bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint,
+                 int64_t maxt, struct columns *out)
 {
     struct recent **place = place_of(h, slot), *r = place ? *place : NULL;
     if (!r || r->from > mint || s->open != OPEN_FLOAT)
@@ -81,10 +84,12 @@ bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int
     return true;
 }
 
-void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v, size_t n)
+void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v,
+                 size_t n)
 {
     size_t got, capacity = n + n / 4 + 2;
-    if (n == 0 || n > RECENT_SAMPLES_MAX || atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > RECENT_BYTES_MAX)
+    if (n == 0 || n > RECENT_SAMPLES_MAX ||
+        atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > RECENT_BYTES_MAX)
         return;
     recent_drop(h, slot);
     struct recent **place = make_place(h, slot), *r = pool_take(&h->pool, bytes_of(capacity), &got);
@@ -93,7 +98,8 @@ void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, 
     for (size_t i = 0; i < n; i++)
         r->v[r->n++] = (struct recent_sample){ t[i], v[i] };
     atomic_fetch_add_explicit(&h->recents.bytes, bytes_of(capacity), memory_order_relaxed);
-    __atomic_store_n(place, r, __ATOMIC_RELAXED); /* recent_prefetch() reads it without the stripe */
+    __atomic_store_n(place, r,
+                     __ATOMIC_RELAXED); /* recent_prefetch() reads it without the stripe */
 }
 
 void recent_drop(struct head *h, uint32_t slot)

@@ -34,9 +34,11 @@ void recents_init(struct recents *r);
 void recents_deinit(struct recents *r); /* before the head's pool */
 
 /* Appends the samples in [mint, maxt], if they are known here; all that the series has is visible to the reader. */
-bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint, int64_t maxt, struct columns *out);
+bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint,
+                 int64_t maxt, struct columns *out);
 /* What reading from `mint` on to the end gave. */
-void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v, size_t n);
+void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v,
+                 size_t n);
 void recent_drop(struct head *h, uint32_t slot);
 
 #endif

@@ -32,28 +32,30 @@ struct found_chunks {
     size_t n, capacity;
 };
 
-#define DENSE_PER_SERIES 16 /* a table by reference is used while it has at most so many places a series */
+#define DENSE_PER_SERIES                                                                           \
+    16 /* a table by reference is used while it has at most so many places a series */
 
 struct replay {
     struct head *h;
-    struct stage *stage;       /* while the log is read */
+    struct stage *stage; /* while the log is read */
     int64_t min_valid;
-    struct map64 found;        /* ref -> struct found_chunks */
+    struct map64 found; /* ref -> struct found_chunks */
     bool out_of_sequence;
-    uint32_t *by_ref;          /* slot + 1, for references below dense_n */
+    uint32_t *by_ref; /* slot + 1, for references below dense_n */
     uint64_t dense_n, series_n;
-    struct map64 sparse;       /* the others: slot + 1 */
+    struct map64 sparse; /* the others: slot + 1 */
     struct record record;
-    struct wal_times times;    /* of the log */
-    uint64_t unknown_samples, unknown_histograms, unknown_exemplars, unknown_tombstones, unknown_metadata, unknown_markers;
+    struct wal_times times; /* of the log */
+    uint64_t unknown_samples, unknown_histograms, unknown_exemplars, unknown_tombstones,
+        unknown_metadata, unknown_markers;
     bool wbl;
-    struct buf marked_chunk;   /* the one that a marker names, and what is in it */
+    struct buf marked_chunk; /* the one that a marker names, and what is in it */
     struct raw_samples marked_samples;
-    bool lost_chunks;          /* a marker named a chunk that is not there */
-    bool removed_chunks;       /* files of chunks were damaged */
-    uint64_t *old_refs;        /* replaced by later ones of the same labels */
+    bool lost_chunks;    /* a marker named a chunk that is not there */
+    bool removed_chunks; /* files of chunks were damaged */
+    uint64_t *old_refs;  /* replaced by later ones of the same labels */
     size_t old_refs_n, old_refs_capacity;
-    uint64_t highest_ref;      /* of anything that was read: none of them is given to a new series */
+    uint64_t highest_ref; /* of anything that was read: none of them is given to a new series */
     struct wal_bounds seen, seen_ooo;
 };
 
@@ -105,7 +107,8 @@ static void found_visit(void *arg, const struct mapped_chunk *c)
     note_ref(r, c->series_ref);
     if (!chunk_encoding_known(c->encoding) || c->maxt < c->mint)
         return;
-    if (!c->out_of_order && (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
+    if (!c->out_of_order &&
+        (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
         return;
     struct found_chunks *f = map64_get(&r->found, c->series_ref);
     if (!f) {
@@ -157,7 +160,8 @@ static bool load_chunks(struct replay *r, struct err *err)
         }
     }
     if (r->out_of_sequence) {
-        log_error("Loading on-disk chunks failed", LOG_CSTR("err", "out of sequence m-mapped chunk"));
+        log_error("Loading on-disk chunks failed",
+                  LOG_CSTR("err", "out of sequence m-mapped chunk"));
         found_free(r);
         return remove_chunk_files(r, 0, err);
     }
@@ -175,7 +179,8 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
         if (!c->out_of_order && s->full_count >= FULL_CHUNKS_MAX)
             continue;
         series_add_mapped(r->h, s, c);
-        wal_bounds_join(c->out_of_order ? &r->seen_ooo : &r->seen, (struct wal_bounds){ c->mint, c->maxt });
+        wal_bounds_join(c->out_of_order ? &r->seen_ooo : &r->seen,
+                        (struct wal_bounds){ c->mint, c->maxt });
     }
     map64_remove(&r->found, ref);
     mem_free(f->v);
@@ -206,7 +211,8 @@ void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32
 /* The series was dropped and made again under a later reference, which it goes by from now on: chunks and records that
  * follow are its, and the order of references stays the order of time. What was under the old one stays if the chunks of
  * the new one follow it; if not it is in a block. */
-static void renew(struct replay *r, struct head_series *s, uint64_t ref, const struct found_chunks *f)
+static void renew(struct replay *r, struct head_series *s, uint64_t ref,
+                  const struct found_chunks *f)
 {
     int64_t first = INT64_MAX;
     for (size_t i = 0; f && i < f->n; i++) {
@@ -329,7 +335,8 @@ static void replay_exemplars(struct replay *r)
             continue;
         }
         if (v->e.t >= r->min_valid)
-            (void)exemplar_ring_add(r->h->exemplars, series_labels(r->h, s, &r->record.arena), &v->e, time_load(&r->h->ooo_window));
+            (void)exemplar_ring_add(r->h->exemplars, series_labels(r->h, s, &r->record.arena),
+                                    &v->e, time_load(&r->h->ooo_window));
     }
 }
 
@@ -410,7 +417,8 @@ static void replay_wbl_record(struct replay *r)
     struct record *rec = &r->record;
     if (rec->type == RECORD_SAMPLES) {
         for (size_t i = 0; i < rec->n; i++)
-            replay_ooo(r, rec->samples[i].ref, &(struct raw_sample){ .t = rec->samples[i].t, .v = rec->samples[i].v });
+            replay_ooo(r, rec->samples[i].ref,
+                       &(struct raw_sample){ .t = rec->samples[i].t, .v = rec->samples[i].v });
     } else if (rec->type == RECORD_HISTOGRAMS || rec->type == RECORD_FLOAT_HISTOGRAMS) {
         for (size_t i = 0; i < rec->n; i++) {
             const struct record_histogram *v = &rec->histograms[i];
@@ -424,20 +432,33 @@ static void replay_wbl_record(struct replay *r)
 static void replay_wal_record(struct replay *r)
 {
     switch (r->record.type) {
-    case RECORD_SERIES: replay_series(r); break;
-    case RECORD_SAMPLES: replay_samples(r); break;
-    case RECORD_TOMBSTONES: replay_tombstones(r); break;
-    case RECORD_EXEMPLARS: replay_exemplars(r); break;
-    case RECORD_METADATA: replay_metadata(r); break;
+    case RECORD_SERIES:
+        replay_series(r);
+        break;
+    case RECORD_SAMPLES:
+        replay_samples(r);
+        break;
+    case RECORD_TOMBSTONES:
+        replay_tombstones(r);
+        break;
+    case RECORD_EXEMPLARS:
+        replay_exemplars(r);
+        break;
+    case RECORD_METADATA:
+        replay_metadata(r);
+        break;
     case RECORD_HISTOGRAMS:
-    case RECORD_FLOAT_HISTOGRAMS: replay_histograms(r); break;
+    case RECORD_FLOAT_HISTOGRAMS:
+        replay_histograms(r);
+        break;
     case RECORD_UNKNOWN:
     case RECORD_MMAP_MARKERS:
     case RECORD_CUSTOM_HISTOGRAMS:
     case RECORD_CUSTOM_FLOAT_HISTOGRAMS:
     case RECORD_SAMPLES_V2:
     case RECORD_HISTOGRAMS_V2:
-    case RECORD_FLOAT_HISTOGRAMS_V2: break;
+    case RECORD_FLOAT_HISTOGRAMS_V2:
+        break;
     }
 }
 
@@ -474,8 +495,9 @@ static void show_end(const struct replay *r)
 }
 
 /* All records of segments first .. last, and their times to *times. Damage of content goes to *damage; other errors fail. */
-static bool replay_segments(struct replay *r, struct str dir, uint32_t first, uint32_t last, uint64_t offset,
-                            struct wal_times *times, struct damage *damage, struct err *err)
+static bool replay_segments(struct replay *r, struct str dir, uint32_t first, uint32_t last,
+                            uint64_t offset, struct wal_times *times, struct damage *damage,
+                            struct err *err)
 {
     struct wal_reader reader;
     struct str bytes;
@@ -484,7 +506,8 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
     if (!ok)
         return false;
     if (offset)
-        wal_times_note(times, first, offset, WAL_BOUNDS_UNKNOWN); /* what is before it was not read */
+        wal_times_note(times, first, offset,
+                       WAL_BOUNDS_UNKNOWN); /* what is before it was not read */
     while (ok && got) {
         uint64_t before = reader.record_end;
         uint32_t segment = reader.segment;
@@ -492,7 +515,8 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
         if (reader.segment != segment && times != &r->h->checkpoint_times)
             show_current(r, reader.segment);
         if (ok && (reader.segment != segment || !got) && r->h->o.replay)
-            log_info("WAL segment loaded", LOG_STR("dir", dir), LOG_INT("segment", segment), LOG_INT("maxSegment", last));
+            log_info("WAL segment loaded", LOG_STR("dir", dir), LOG_INT("segment", segment),
+                     LOG_INT("maxSegment", last));
         if (ok && got && !record_decode(&r->record, bytes, &own)) {
             ok = false;
             reader.record_end = segment == reader.segment ? before : 0;
@@ -515,30 +539,35 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
     return ok;
 }
 
-static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t number, struct err *err)
+static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t number,
+                              struct err *err)
 {
     struct wal_segments s = { 0 };
     struct damage damage = { 0 };
     struct str dir = CHECKPOINT_PATH(wal_dir, number);
     bool ok = wal_segments_list(r->h->fs, dir, &s, err);
     if (ok && s.n)
-        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &damage, err);
+        ok =
+            replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &damage, err);
     if (ok && damage.found)
         ok = err_copy(err, &damage.err) || err_wrap(err, "backfill checkpoint");
     wal_segments_deinit(&s);
     return ok;
 }
 
-static bool repair(struct replay *r, struct str dir, const struct damage *d, struct counter *count, struct err *err)
+static bool repair(struct replay *r, struct str dir, const struct damage *d, struct counter *count,
+                   struct err *err)
 {
     ASSERT(!r->h->has_wal && !r->h->has_wbl); /* nobody writes to what is cut */
-    log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&d->err), LOG_STR("dir", dir));
+    log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&d->err),
+             LOG_STR("dir", dir));
     counter_add(count, 1);
     if (r->h->o.read_only)
         return true;
-    log_warn("Starting corruption repair: what the log had after this place is lost", LOG_INT("segment", d->segment),
-             LOG_INT("offset", d->record_end));
-    return wal_repair(r->h->fs, dir, d->segment, d->record_end, err) || err_wrap(err, "repair corrupted WAL");
+    log_warn("Starting corruption repair: what the log had after this place is lost",
+             LOG_INT("segment", d->segment), LOG_INT("offset", d->record_end));
+    return wal_repair(r->h->fs, dir, d->segment, d->record_end, err) ||
+           err_wrap(err, "repair corrupted WAL");
 }
 
 static bool replay_wal(struct replay *r, const struct snapshot_place *from, struct err *err)
@@ -549,7 +578,8 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     bool found;
     uint32_t number = 0, first = 0;
-    bool ok = checkpoint_last(h->fs, dir, &found, &number, err) && wal_segments_list(h->fs, dir, &s, err);
+    bool ok =
+        checkpoint_last(h->fs, dir, &found, &number, err) && wal_segments_list(h->fs, dir, &s, err);
     show_first(r, found ? number : 0, &s);
     r->stage = stage_new(h, h->o.replay_threads);
     if (ok && found && (!from || number >= from->segment))
@@ -598,13 +628,16 @@ static bool open_logs(struct replay *r, struct err *err)
 {
     struct head *h = r->h;
     ASSERT(!h->has_wal && !h->has_wbl);
-    struct wal_options o = { .segment_bytes = h->o.wal_segment_bytes, .pending_max_bytes = h->o.stalled_max_bytes };
+    struct wal_options o = { .segment_bytes = h->o.wal_segment_bytes,
+                             .pending_max_bytes = h->o.stalled_max_bytes };
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     o.times = &r->times;
     bool ok = h->o.read_only || wal_open(&h->wal, h->fs, dir, &o, err);
     h->has_wal = ok && !h->o.read_only;
     checkpoint_files_of(h->fs, dir, &h->checkpoint);
-    if (h->wal.left_first > h->checkpoint.next_segment) /* only a snapshot stood for those between: as if their checkpoint were gone */
+    if (h->wal.left_first >
+        h->checkpoint
+            .next_segment) /* only a snapshot stood for those between: as if their checkpoint were gone */
         h->checkpoint = (struct checkpoint_files){ h->wal.left_first, ~h->checkpoint.hash };
     o.times = NULL;
     dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
@@ -616,14 +649,16 @@ static bool open_logs(struct replay *r, struct err *err)
 static void report_unknown(const struct replay *r)
 {
     struct head_stats *st = &r->h->stats;
-    uint64_t all = r->unknown_samples + r->unknown_histograms + r->unknown_exemplars + r->unknown_tombstones +
-                   r->unknown_metadata + r->unknown_markers;
+    uint64_t all = r->unknown_samples + r->unknown_histograms + r->unknown_exemplars +
+                   r->unknown_tombstones + r->unknown_metadata + r->unknown_markers;
     if (all == 0)
         return;
     counter_add(&st->unknown_refs, all);
-    log_warn("Unknown series references", LOG_INT("samples", r->unknown_samples), LOG_INT("exemplars", r->unknown_exemplars),
+    log_warn("Unknown series references", LOG_INT("samples", r->unknown_samples),
+             LOG_INT("exemplars", r->unknown_exemplars),
              LOG_INT("histograms", r->unknown_histograms), LOG_INT("metadata", r->unknown_metadata),
-             LOG_INT("tombstones", r->unknown_tombstones), LOG_INT("mmap_markers", r->unknown_markers));
+             LOG_INT("tombstones", r->unknown_tombstones),
+             LOG_INT("mmap_markers", r->unknown_markers));
 }
 
 static void settle(struct replay *r)
@@ -649,7 +684,9 @@ static void settle(struct replay *r)
 bool head_replay(struct head *h, int64_t min_valid, struct err *err)
 {
     ASSERT(h->series_count == 0 && head_is_empty(h));
-    struct replay r = { .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE };
+    struct replay r = {
+        .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE
+    };
     struct stopwatch w = stopwatch_start();
     struct snapshot_place from = { 0 };
     bool loaded = false;
@@ -661,7 +698,8 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     ok = ok && load_chunks(&r, err);
     if (ok && !r.removed_chunks) /* what was in them is in the log before the snapshot's place */
         ok = head_snapshot_load(h, &r, &loaded, &from, err);
-    ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) && open_logs(&r, err);
+    ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) &&
+         open_logs(&r, err);
     struct err why = { 0 };
     /* Markers name chunks that a crash took, and a chunk that is written from now on may get the same reference. */
     if (ok && r.lost_chunks && h->has_wbl && !head_rewrite_wbl(h, &why))

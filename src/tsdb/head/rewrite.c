@@ -22,7 +22,8 @@ static void put(struct rewriting *r)
 {
     if (r->ok && r->record.n > 1) {
         struct wal_item item = wal_pack(buf_view(&r->record), WAL_SNAPPY, &r->packed);
-        r->ok = wal_log(r->out, &item, 1, r->err) && (!atomic_load(&r->out->is_stalled) || wal_flush(r->out, r->err));
+        r->ok = wal_log(r->out, &item, 1, r->err) &&
+                (!atomic_load(&r->out->is_stalled) || wal_flush(r->out, r->err));
     }
     buf_reset(&r->record);
     buf_reset(&r->packed);
@@ -34,7 +35,9 @@ static void put_samples(struct rewriting *r, uint64_t ref, const struct raw_samp
     int64_t t0 = 0;
     for (size_t i = 0; i < samples->n; i++) {
         const struct raw_sample *x = &samples->v[i];
-        enum record_type type = x->h ? RECORD_HISTOGRAMS : x->fh ? RECORD_FLOAT_HISTOGRAMS : RECORD_SAMPLES;
+        enum record_type type = x->h    ? RECORD_HISTOGRAMS
+                                : x->fh ? RECORD_FLOAT_HISTOGRAMS
+                                        : RECORD_SAMPLES;
         if (i == 0 || (uint8_t)r->record.p[0] != type) {
             put(r);
             t0 = x->t;
@@ -76,7 +79,8 @@ static void put_series(struct rewriting *r, struct head_series *s, uint32_t slot
     for (size_t i = 0; i < v.full_count; i++)
         put_mapped(r, s->ref, v.full[i].ref);
     if (v.open_encoding != CHUNK_NONE)
-        put_chunk(r, s->ref, &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
+        put_chunk(r, s->ref,
+                  &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
     record_begin(&r->record, RECORD_TOMBSTONES);
     for (size_t i = 0; i < v.gone.n; i++)
         record_tombstone_item(&r->record, s->ref, v.gone.v[i]);
@@ -120,13 +124,15 @@ static void put_exemplar(void *arg, struct labels labels, const struct exemplar 
     put(r);
 }
 
-static void put_each(struct rewriting *r, void (*put_one)(struct rewriting *r, struct head_series *s, uint32_t slot))
+static void put_each(struct rewriting *r,
+                     void (*put_one)(struct rewriting *r, struct head_series *s, uint32_t slot))
 {
     arena_init(&r->arena, ARENA_NO_LIMIT);
     for (uint32_t slot = 0, n = head_slots(r->h); r->ok && slot < n; slot++) {
         struct head_series *s = head_at(r->h, slot);
         arena_reset(&r->arena);
-        if (series_ref_load(s) && atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
+        if (series_ref_load(s) &&
+            atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
             put_one(r, s, slot);
     }
     arena_deinit(&r->arena);
@@ -156,5 +162,6 @@ bool head_rewrite_wbl(struct head *h, struct err *err)
     struct rewriting r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
     const uint32_t segment = atomic_load(&h->wbl.current_segment);
     put_each(&r, put_late);
-    return finish(&r) && wal_cut(&h->wbl, err) && wal_maintain(&h->wbl, err) && wal_truncate(&h->wbl, segment, err);
+    return finish(&r) && wal_cut(&h->wbl, err) && wal_maintain(&h->wbl, err) &&
+           wal_truncate(&h->wbl, segment, err);
 }

@@ -67,7 +67,8 @@ static void insert(struct head *h, struct selection *one, uint32_t id)
 }
 
 /* False: the arena is full. Series that are gone have been taken out before. */
-static bool add_newer(struct head *h, const struct matchers *ms, struct arena *a, struct selection *one)
+static bool add_newer(struct head *h, const struct matchers *ms, struct arena *a,
+                      struct selection *one)
 {
     for (; one->next_id < h->index.next_id; one->next_id++) {
         const struct head_series *s = series_of(h, one->next_id);
@@ -96,11 +97,13 @@ static void find_slots(struct head *h, struct selection *one, uint32_t *slots)
 }
 
 /* Brings it up to date. False: too much is new, or the arena is full. */
-static bool renew(struct head *h, const struct matchers *ms, struct arena *a, struct selection *one, uint32_t **slots)
+static bool renew(struct head *h, const struct matchers *ms, struct arena *a, struct selection *one,
+                  uint32_t **slots)
 {
     ASSERT(one->next_id <= h->index.next_id); /* X1 of memindex.c */
     size_t newer = h->index.next_id - one->next_id;
-    if (newer > SELECTIONS_NEWER_MAX || !(*slots = arena_try_alloc_array(a, one->n + newer, sizeof **slots)))
+    if (newer > SELECTIONS_NEWER_MAX ||
+        !(*slots = arena_try_alloc_array(a, one->n + newer, sizeof **slots)))
         return false;
     find_slots(h, one, *slots);
     size_t before = one->n;
@@ -111,7 +114,8 @@ static bool renew(struct head *h, const struct matchers *ms, struct arena *a, st
     return true;
 }
 
-bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots, size_t *n)
+bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
+                    size_t *n)
 {
     struct selections *s = &h->selections;
     lock_take(&s->lock);

@@ -18,9 +18,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SELECTIONS_IDS_MAX (4u << 20)  /* 16 MiB */
-#define SELECTIONS_SEEN_MAX 65536
-#define SELECTIONS_NEWER_MAX 256       /* more new series than that: it is selected anew */
+#define SELECTIONS_IDS_MAX   (4u << 20) /* 16 MiB */
+#define SELECTIONS_SEEN_MAX  65536
+#define SELECTIONS_NEWER_MAX 256 /* more new series than that: it is selected anew */
 
 struct head;
 struct selections {
@@ -34,7 +34,8 @@ void selections_init(struct selections *s);
 void selections_deinit(struct selections *s);
 
 /* The slots that the matchers select, in the order of labels; false: it is not known, or the arena is full. */
-bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots, size_t *n);
+bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
+                    size_t *n);
 /* The same was found just now. */
 void selections_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n);
 

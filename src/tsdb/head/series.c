@@ -33,12 +33,13 @@ void series_add_mapped(struct head *h, struct head_series *s, const struct mappe
     ASSERT(c->mint <= c->maxt);
     if (c->out_of_order) {
         struct series_extra *x = series_extra(s);
-        x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
+        x->ooo_chunks =
+            mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
         x->ooo_chunks[x->ooo_chunks_count++] = (struct ooo_chunk){ c->ref, c->mint, c->maxt };
         return;
     }
     ASSERT((uint64_t)c->maxt - (uint64_t)c->mint <= UINT32_MAX); /* C2 */
-    ASSERT(s->full_count <= FULL_CHUNKS_MAX); /* C2 */
+    ASSERT(s->full_count <= FULL_CHUNKS_MAX);                    /* C2 */
     if (s->full_count == s->full_capacity) {
         size_t got, want = s->full_capacity + (s->full_capacity < 8 ? 2u : s->full_capacity / 4u);
         struct head_chunk *v = pool_take(&h->pool, want * sizeof *v, &got);
@@ -78,7 +79,8 @@ static uint8_t open_encoding(const struct head_series *s)
 size_t series_open_bytes(const struct head_series *s)
 {
     ASSERT(s->open != OPEN_NONE);
-    return s->open == OPEN_FLOAT ? xor_bytes(&s->floats) : histogram_chunk_bytes(&s->extra->histogram);
+    return s->open == OPEN_FLOAT ? xor_bytes(&s->floats)
+                                 : histogram_chunk_bytes(&s->extra->histogram);
 }
 
 void series_copy_open(const struct head_series *s, void *out)
@@ -106,7 +108,10 @@ void series_cut(struct head *h, struct head_series *s)
     size_t n = series_open_bytes(s);
     uint8_t *bytes = n <= sizeof local ? local : mem_realloc(NULL, n);
     series_copy_open(s, bytes);
-    struct mapped_chunk m = { .series_ref = s->ref, .mint = s->chunk_mint, .maxt = s->floats.t, .encoding = open_encoding(s) };
+    struct mapped_chunk m = { .series_ref = s->ref,
+                              .mint = s->chunk_mint,
+                              .maxt = s->floats.t,
+                              .encoding = open_encoding(s) };
     m.ref = mapper_write(&h->mapper, &m, str_of((const char *)bytes, n));
     series_add_mapped(h, s, &m);
     counter_add_shared(&h->stats.chunks_created, 1);
@@ -194,14 +199,16 @@ static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
 }
 
 /* Not inline: its frame would be paid for by every steady sample. */
-static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v,
+static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s,
+                                                       uint32_t slot, int64_t t, uint64_t v,
                                                        uint32_t commit)
 {
     if (v == STALE_NAN_BITS && s->open == OPEN_HISTOGRAM) {
         const struct int_histogram ih = { .sum = f64_from_bits(v) };
         const struct float_histogram fh = { .sum = f64_from_bits(v) };
         const bool is_float = s->extra->histogram.is_float;
-        return series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL, commit);
+        return series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL,
+                                       commit);
     }
     if (series_reaches(s, t) || series_is_crowded(s))
         return false;
@@ -237,9 +244,11 @@ static __attribute__((noinline)) bool append_any_float(struct head *h, struct he
     return true;
 }
 
-bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit)
+bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
+                         uint64_t v, uint32_t commit)
 {
-    return series_append_steady(h, s, slot, t, v, commit) || append_any_float(h, s, slot, t, v, commit);
+    return series_append_steady(h, s, slot, t, v, commit) ||
+           append_any_float(h, s, slot, t, v, commit);
 }
 
 /* ---- histograms ---- */
@@ -263,8 +272,9 @@ static bool histogram_chunk_has_room(const struct head *h, const struct head_ser
     return t < s->next_at && histogram_chunk_bytes(chunk) < 2 * (size_t)HISTOGRAM_CHUNK_BYTES;
 }
 
-bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t, const struct int_histogram *ih,
-                             const struct float_histogram *fh, uint32_t commit)
+bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
+                             const struct int_histogram *ih, const struct float_histogram *fh,
+                             uint32_t commit)
 {
     ASSERT((ih == NULL) != (fh == NULL));
     struct histogram_sample sample = { .t = t, .h = ih, .fh = fh };
@@ -280,7 +290,9 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
         flag = histogram_chunk_first_flag(same_kind ? &x->histogram : NULL, &sample);
         x->predicted = false;
     } else {
-        begin = !histogram_chunk_append(&x->histogram, &sample, &flag); /* and the prediction's mark stays, as upstream's does */
+        begin = !histogram_chunk_append(
+            &x->histogram, &sample,
+            &flag); /* and the prediction's mark stays, as upstream's does */
     }
     if (begin) {
         series_cut(h, s);
@@ -332,7 +344,11 @@ static bool ooo_write_chunk(void *arg, const struct encoded_chunk *c, struct err
 {
     (void)err;
     struct ooo_cut *cut = arg;
-    struct mapped_chunk m = { .series_ref = cut->s->ref, .mint = c->mint, .maxt = c->maxt, .encoding = c->encoding, .out_of_order = true };
+    struct mapped_chunk m = { .series_ref = cut->s->ref,
+                              .mint = c->mint,
+                              .maxt = c->maxt,
+                              .encoding = c->encoding,
+                              .out_of_order = true };
     m.ref = mapper_write(&cut->h->mapper, &m, c->bytes);
     series_add_mapped(cut->h, cut->s, &m);
     if (cut->markers)
@@ -367,12 +383,14 @@ static struct raw_sample copy_sample(struct raw_sample s, struct arena *a)
     return s;
 }
 
-bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, struct buf *markers)
+bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample,
+                       struct buf *markers)
 {
     ASSERT(!sample->h || !sample->fh);
     struct series_extra *x = series_extra(s);
     size_t limit = h->o.out_of_order_chunk ? h->o.out_of_order_chunk : OOO_CHUNK_SAMPLES;
-    if (x->ooo.n >= limit && !h->opening) /* at opening the markers in the log decide what is in chunks */
+    if (x->ooo.n >= limit &&
+        !h->opening) /* at opening the markers in the log decide what is in chunks */
         series_map_ooo(h, s, markers);
     size_t at = x->ooo.n;
     while (at > 0 && x->ooo.v[at - 1].t >= sample->t)
@@ -396,7 +414,8 @@ void series_set_metadata(struct head_series *s, const struct series_metadata *m)
 /* ---- looking ---- */
 
 /* `total` as far as the reader may see. */
-static uint32_t visible_total(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *r)
+static uint32_t visible_total(struct head *h, const struct head_series *s, uint32_t slot,
+                              const struct isolation_user *r)
 {
     uint32_t visible = s->total;
     if (!r)
@@ -408,13 +427,15 @@ static uint32_t visible_total(struct head *h, const struct head_series *s, uint3
     const struct stripe *st = head_stripe(h, s);
     for (size_t i = 0; i < st->old_count; i++) {
         const struct old_commit *o = &st->old[i];
-        if (o->slot == slot && !isolation_visible(r, o->commit) && (int32_t)(o->before - visible) < 0)
+        if (o->slot == slot && !isolation_visible(r, o->commit) &&
+            (int32_t)(o->before - visible) < 0)
             visible = o->before;
     }
     return visible;
 }
 
-static void look_full(const struct head_series *s, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
+static void look_full(const struct head_series *s, int64_t mint, int64_t maxt, struct arena *a,
+                      struct series_view *out)
 {
     size_t from = 0, to = s->full_count;
     while (from < to && s->full[from].mint + (int64_t)s->full[from].span < mint)
@@ -425,11 +446,12 @@ static void look_full(const struct head_series *s, int64_t mint, int64_t maxt, s
     }
     out->full_count = to - from;
     if (out->full_count)
-        out->full = memcpy(arena_alloc_array(a, out->full_count, sizeof *out->full), s->full + from, out->full_count * sizeof *out->full);
+        out->full = memcpy(arena_alloc_array(a, out->full_count, sizeof *out->full), s->full + from,
+                           out->full_count * sizeof *out->full);
 }
 
-static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt, struct arena *a,
-                      struct series_view *out)
+static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt,
+                      struct arena *a, struct series_view *out)
 {
     uint16_t n = s->open == OPEN_NONE ? 0 : open_samples(s);
     if (hide >= n) {
@@ -449,10 +471,12 @@ static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, 
     out->open_maxt = s->floats.t;
 }
 
-static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
+static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, struct arena *a,
+                     struct series_view *out)
 {
     if (x->gone.n) {
-        out->gone.v = memcpy(arena_alloc_array(a, x->gone.n, sizeof *x->gone.v), x->gone.v, x->gone.n * sizeof *x->gone.v);
+        out->gone.v = memcpy(arena_alloc_array(a, x->gone.n, sizeof *x->gone.v), x->gone.v,
+                             x->gone.n * sizeof *x->gone.v);
         out->gone.n = x->gone.n;
     }
     if (x->ooo_chunks_count) {
@@ -469,8 +493,9 @@ static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, s
     }
 }
 
-struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t mint,
-                               int64_t maxt, struct arena *a)
+struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot,
+                               const struct isolation_user *reader, int64_t mint, int64_t maxt,
+                               struct arena *a)
 {
     struct series_view out = { 0 };
     struct stripe *st = head_stripe(h, s);
@@ -483,16 +508,19 @@ struct series_view series_look(struct head *h, struct head_series *s, uint32_t s
     return out;
 }
 
-bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *reader)
+bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot,
+                        const struct isolation_user *reader)
 {
     return visible_total(h, s, slot, reader) == s->total;
 }
 
-bool series_newest(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t maxt,
-                   struct raw_sample *out)
+bool series_newest(struct head *h, const struct head_series *s, uint32_t slot,
+                   const struct isolation_user *reader, int64_t maxt, struct raw_sample *out)
 {
-    const struct series_extra *x = s->extra; /* what came too late for the head may still be the newest of its series */
-    if (s->open != OPEN_FLOAT || s->floats.t > maxt || (x && x->gone.n + x->ooo.n + x->ooo_chunks_count) ||
+    const struct series_extra *x =
+        s->extra; /* what came too late for the head may still be the newest of its series */
+    if (s->open != OPEN_FLOAT || s->floats.t > maxt ||
+        (x && x->gone.n + x->ooo.n + x->ooo_chunks_count) ||
         !series_all_visible(h, s, slot, reader))
         return false;
     *out = (struct raw_sample){ .t = s->floats.t, .v = s->floats.v };

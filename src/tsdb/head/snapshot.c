@@ -41,7 +41,8 @@ static bool find_last(struct head *h, struct snapshot_place *place, struct path 
         struct snapshot_place p;
         if (!parse_name(name, &p))
             continue;
-        if (!found || p.segment > place->segment || (p.segment == place->segment && p.offset > place->offset)) {
+        if (!found || p.segment > place->segment ||
+            (p.segment == place->segment && p.offset > place->offset)) {
             found = true;
             *place = p;
             path_set(path, "%.*s/%.*s", STR_ARG(buf_view(&h->dir.text)), STR_ARG(name));
@@ -112,7 +113,8 @@ static void put_open_chunk(struct buf *b, const struct head_series *s, struct ar
     }
 }
 
-static bool put_series(struct writer *w, const struct head_series *s, struct arena *a, struct err *err)
+static bool put_series(struct writer *w, const struct head_series *s, struct arena *a,
+                       struct err *err)
 {
     arena_reset(a);
     buf_reset(&w->bytes);
@@ -189,7 +191,8 @@ bool head_snapshot_write(struct head *h, const struct snapshot_place *place, str
     struct writer w = { .h = h };
     struct err ignored;
     struct str dir = buf_view(&h->dir.text);
-    struct str final = PATH("%.*s/" NAME_CHUNK_SNAPSHOT "%06u.%010llu", STR_ARG(dir), place->segment, (unsigned long long)place->offset);
+    struct str final = PATH("%.*s/" NAME_CHUNK_SNAPSHOT "%06u.%010llu", STR_ARG(dir),
+                            place->segment, (unsigned long long)place->offset);
     struct str tmp_path = PATH("%s" SUFFIX_TMP, final.p);
     bool ok = fs_remove_tree(h->fs, tmp_path, err) && wal_open(&w.out, h->fs, tmp_path, NULL, err);
     if (ok) {
@@ -198,8 +201,8 @@ bool head_snapshot_write(struct head *h, const struct snapshot_place *place, str
     }
     if (ok)
         head_snapshots_remove(h);
-    ok = ok && h->fs->sync_dir(h->fs, tmp_path, err) && h->fs->rename(h->fs, tmp_path, final, err) &&
-         h->fs->sync_dir(h->fs, dir, err);
+    ok = ok && h->fs->sync_dir(h->fs, tmp_path, err) &&
+         h->fs->rename(h->fs, tmp_path, final, err) && h->fs->sync_dir(h->fs, dir, err);
     if (!ok) /* if it stays, it has the suffix of unfinished ones and goes at the next opening */
         (void)!fs_remove_tree(h->fs, tmp_path, &ignored);
     buf_deinit(&w.bytes);
@@ -260,13 +263,15 @@ static bool chunk_is_good(const struct loaded_series *s)
     return ok;
 }
 
-static void load_histogram_chunk(struct head_series *s, const struct loaded_series *l, struct arena *a)
+static void load_histogram_chunk(struct head_series *s, const struct loaded_series *l,
+                                 struct arena *a)
 {
     struct histogram_reader r;
     struct err ignored = { 0 };
     struct histogram_chunk *c = &series_extra(s)->histogram;
     enum reset_flag flag;
-    if (!histogram_reader_init(&r, l->encoding, (const uint8_t *)l->bytes.p, l->bytes.n, a, &ignored))
+    if (!histogram_reader_init(&r, l->encoding, (const uint8_t *)l->bytes.p, l->bytes.n, a,
+                               &ignored))
         return;
     for (bool first = true; histogram_reader_next(&r, &ignored); first = false) {
         struct int_histogram ih;
@@ -287,12 +292,14 @@ static void load_histogram_chunk(struct head_series *s, const struct loaded_seri
     s->open = OPEN_HISTOGRAM;
 }
 
-static void load_chunk(struct head *h, struct head_series *s, const struct loaded_series *l, struct arena *a)
+static void load_chunk(struct head *h, struct head_series *s, const struct loaded_series *l,
+                       struct arena *a)
 {
     ASSERT(s->open == OPEN_NONE && s->full_count == 0);
     if (l->encoding == CHUNK_XOR) {
         pieces_write(&h->pool, &s->bytes, 0, 0, (const uint8_t *)l->bytes.p, l->bytes.n);
-        s->floats = (struct xor_state){ .bits = (uint32_t)(8 * l->bytes.n), .n = (uint16_t)chunk_samples(CHUNK_XOR, l->bytes) };
+        s->floats = (struct xor_state){ .bits = (uint32_t)(8 * l->bytes.n),
+                                        .n = (uint16_t)chunk_samples(CHUNK_XOR, l->bytes) };
         s->open = OPEN_FLOAT;
     } else {
         load_histogram_chunk(s, l, a);
@@ -322,7 +329,8 @@ static bool load_exemplars(struct loader *l, struct str bytes)
         const struct record_exemplar *e = &l->record.exemplars[i];
         const struct head_series *s = replay_series_of(l->replay, e->ref);
         if (s)
-            (void)exemplar_ring_add(l->h->exemplars, series_labels(l->h, s, &l->record.arena), &e->e, time_load(&l->h->ooo_window));
+            (void)exemplar_ring_add(l->h->exemplars, series_labels(l->h, s, &l->record.arena),
+                                    &e->e, time_load(&l->h->ooo_window));
     }
     buf_deinit(&copy);
     return ok;
@@ -368,10 +376,14 @@ static bool load_record(struct loader *l, struct str bytes)
         return false;
     struct cursor c = cursor_of(bytes.p + 1, bytes.n - 1);
     switch (bytes.p[0]) {
-    case SNAPSHOT_SERIES: return load_series(l, &c);
-    case SNAPSHOT_TOMBSTONES: return load_tombstones(l, &c);
-    case SNAPSHOT_EXEMPLARS: return load_exemplars(l, bytes);
-    default: return false;
+    case SNAPSHOT_SERIES:
+        return load_series(l, &c);
+    case SNAPSHOT_TOMBSTONES:
+        return load_tombstones(l, &c);
+    case SNAPSHOT_EXEMPLARS:
+        return load_exemplars(l, bytes);
+    default:
+        return false;
     }
 }
 
@@ -380,7 +392,8 @@ static bool load_all(struct loader *l, struct str dir, struct err *err)
     struct wal_segments s = { 0 };
     struct wal_reader r;
     struct str bytes;
-    bool got, ok = wal_segments_list(l->h->fs, dir, &s, err) && (s.n > 0 || err_set(err, ERR_CORRUPT, "no segments")) &&
+    bool got, ok = wal_segments_list(l->h->fs, dir, &s, err) &&
+                   (s.n > 0 || err_set(err, ERR_CORRUPT, "no segments")) &&
                    wal_reader_open(&r, l->h->fs, dir, s.v[0], s.v[s.n - 1], 0, err);
     if (ok) {
         while (ok && (ok = wal_reader_next(&r, &bytes, &got, err)) && got)
@@ -396,12 +409,14 @@ static bool log_reaches(struct head *h, const struct snapshot_place *p)
     struct wal_segments s = { 0 };
     struct err ignored;
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
-    bool ok = wal_segments_list(h->fs, dir, &s, &ignored) && (s.n > 0 ? s.v[s.n - 1] + 1 : 0) >= p->segment;
+    bool ok = wal_segments_list(h->fs, dir, &s, &ignored) &&
+              (s.n > 0 ? s.v[s.n - 1] + 1 : 0) >= p->segment;
     wal_segments_deinit(&s);
     return ok;
 }
 
-bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from, struct err *err)
+bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from,
+                        struct err *err)
 {
     ASSERT(h->opening && h->series_count == 0);
     struct path path = { 0 };
@@ -417,7 +432,8 @@ bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct s
         if (!h->o.read_only)
             head_snapshots_remove(h);
     } else if (!load_all(&l, dir, &why)) {
-        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir), LOG_ERR(&why));
+        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir),
+                 LOG_ERR(&why));
     } else {
         l.replay = r;
         *loaded = load_all(&l, dir, err) || err_wrap(err, "load chunk snapshot");

@@ -48,12 +48,12 @@ struct stage {
     struct head *h;
     struct shelf *shelves; /* by segment */
     size_t shelves_count;
-    struct lock lock;       /* rank 50: the helpers' lists, spare, ending */
+    struct lock lock; /* rank 50: the helpers' lists, spare, ending */
     struct batch *spare;
     bool ending;
     struct helper helpers[THREADS_MAX];
     unsigned threads;
-    struct helper own;      /* of the owner: its times */
+    struct helper own; /* of the owner: its times */
 };
 
 /* ---- applying ---- */
@@ -175,7 +175,8 @@ void stage_put(struct stage *st, uint32_t slot, int64_t t, uint64_t v)
         reserve_shelf(st, segment);
     struct batch *b = st->shelves[segment].batch;
     int64_t dt = 0;
-    if (UNLIKELY(b && (b->n == b->limit || __builtin_sub_overflow(t, b->t0, &dt) || dt != (int32_t)dt))) {
+    if (UNLIKELY(b && (b->n == b->limit || __builtin_sub_overflow(t, b->t0, &dt) ||
+                       dt != (int32_t)dt))) {
         hand_over(st, segment);
         b = NULL;
         dt = 0;

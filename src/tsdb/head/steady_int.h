@@ -14,10 +14,12 @@ static inline void series_set_last(struct head_series *s, int64_t t, uint64_t v)
 }
 
 void series_remember_old(struct head *h, struct head_series *s, uint32_t slot); /* C4 of series.c */
-static inline void series_note_commit(struct head *h, struct head_series *s, uint32_t slot, uint32_t commit)
+static inline void series_note_commit(struct head *h, struct head_series *s, uint32_t slot,
+                                      uint32_t commit)
 {
     if (commit != 0 && s->commit[0] != commit) {
-        if (UNLIKELY(s->commit[1] != 0 && (isolation_needed(&h->isolation, s->commit[1]) || head_stripe(h, s)->old_count)))
+        if (UNLIKELY(s->commit[1] != 0 && (isolation_needed(&h->isolation, s->commit[1]) ||
+                                           head_stripe(h, s)->old_count)))
             series_remember_old(h, s, slot);
         s->commit[1] = s->commit[0];
         s->before[1] = s->before[0];
@@ -29,15 +31,18 @@ static inline void series_note_commit(struct head *h, struct head_series *s, uin
 
 static inline bool series_floats_are_full(const struct head_series *s, int64_t t)
 {
-    return t >= s->next_at || s->floats.n >= FLOAT_SAMPLES_MAX || xor_bytes(&s->floats) > FLOAT_CHUNK_BYTES_MAX;
+    return t >= s->next_at || s->floats.n >= FLOAT_SAMPLES_MAX ||
+           xor_bytes(&s->floats) > FLOAT_CHUNK_BYTES_MAX;
 }
 
 /* series_append_float() where the open chunk goes on by a few bits. False, and nothing changed: it does not. */
-static inline bool series_append_steady(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit)
+static inline bool series_append_steady(struct head *h, struct head_series *s, uint32_t slot,
+                                        int64_t t, uint64_t v, uint32_t commit)
 {
     size_t last = xor_bytes(&s->floats) - 1;
-    if (s->open != OPEN_FLOAT || t <= s->floats.t || s->floats.n == SAMPLES_PER_CHUNK / 4 || series_floats_are_full(s, t) ||
-        piece_room(last) < XOR_STEADY_ROOM || !xor_append_steady(&s->floats, s->bytes->bytes + piece_place(last), t, v))
+    if (s->open != OPEN_FLOAT || t <= s->floats.t || s->floats.n == SAMPLES_PER_CHUNK / 4 ||
+        series_floats_are_full(s, t) || piece_room(last) < XOR_STEADY_ROOM ||
+        !xor_append_steady(&s->floats, s->bytes->bytes + piece_place(last), t, v))
         return false;
     series_set_last(s, t, v);
     series_note_commit(h, s, slot, commit);

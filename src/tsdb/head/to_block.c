@@ -36,7 +36,8 @@ static bool has_data(struct block_out *b, struct head_series *s)
 {
     struct lock *lock = &head_stripe(b->h, s)->lock;
     lock_take(lock);
-    bool yes = b->ooo ? series_ooo_overlaps(s, b->mint, b->maxt) : series_overlaps(s, b->mint, b->maxt);
+    bool yes =
+        b->ooo ? series_ooo_overlaps(s, b->mint, b->maxt) : series_overlaps(s, b->mint, b->maxt);
     lock_give(lock);
     return yes;
 }
@@ -44,7 +45,8 @@ static bool has_data(struct block_out *b, struct head_series *s)
 static int by_text(const void *x, const void *y, void *arg)
 {
     const struct head *h = arg;
-    return str_cmp(memindex_text(&h->index, *(const sym *)x), memindex_text(&h->index, *(const sym *)y));
+    return str_cmp(memindex_text(&h->index, *(const sym *)x),
+                   memindex_text(&h->index, *(const sym *)y));
 }
 
 static void note_sym(uint64_t **seen, size_t *words, sym s, sym **list, size_t *n, size_t *capacity)
@@ -98,11 +100,12 @@ static void gather(struct block_out *b)
 
 /* ---- one series ---- */
 
-static bool take_mapped(struct block_out *b, uint64_t ref, int64_t mint, int64_t maxt, const struct intervals *gone,
-                        struct err *err)
+static bool take_mapped(struct block_out *b, uint64_t ref, int64_t mint, int64_t maxt,
+                        const struct intervals *gone, struct err *err)
 {
     struct encoded_chunk c = { .mint = mint, .maxt = maxt };
-    return mapper_read(&b->h->mapper, ref, &b->scratch, &c.encoding, &c.bytes, err) && head_show_chunk(&c, gone, chunk_list_add, &b->found, err);
+    return mapper_read(&b->h->mapper, ref, &b->scratch, &c.encoding, &c.bytes, err) &&
+           head_show_chunk(&c, gone, chunk_list_add, &b->found, err);
 }
 
 static bool take_open(struct block_out *b, const struct series_view *v, struct err *err)
@@ -120,7 +123,8 @@ static bool take_open(struct block_out *b, const struct series_view *v, struct e
 
 static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
 {
-    const struct series_view v = series_look(b->h, head_at(b->h, slot), slot, NULL, b->mint, b->maxt, &b->arena);
+    const struct series_view v =
+        series_look(b->h, head_at(b->h, slot), slot, NULL, b->mint, b->maxt, &b->arena);
     ASSERT(v.hidden == 0); /* B1 */
     bool ok = true;
     if (b->ooo) {
@@ -129,7 +133,8 @@ static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
         return ok;
     }
     for (size_t i = 0; ok && i < v.full_count; i++)
-        ok = take_mapped(b, v.full[i].ref, v.full[i].mint, v.full[i].mint + (int64_t)v.full[i].span, &v.gone, err);
+        ok = take_mapped(b, v.full[i].ref, v.full[i].mint, v.full[i].mint + (int64_t)v.full[i].span,
+                         &v.gone, err);
     return ok && (v.open_encoding == CHUNK_NONE || take_open(b, &v, err));
 }
 
@@ -142,26 +147,32 @@ static bool write_series(struct block_out *b, uint32_t slot, struct err *err)
     arena_reset(&b->arena);
     b->found.n = b->settled.n = 0;
     if (!gather_chunks(b, slot, err) ||
-        !chunks_settle(&b->found, b->mint, b->maxt, b->ooo ? ooo_limits : (struct raw_limits){ 0 }, &b->settled, err))
+        !chunks_settle(&b->found, b->mint, b->maxt, b->ooo ? ooo_limits : (struct raw_limits){ 0 },
+                       &b->settled, err))
         return false;
     MEM_RESERVE(b->pairs, b->pairs_capacity, 2 * (size_t)s->labels_count);
     for (size_t i = 0; i < s->labels_count; i++) {
         b->pairs[2 * i] = b->numbers[s->labels[i].name];
         b->pairs[2 * i + 1] = b->numbers[s->labels[i].value];
     }
-    return block_writer_series(&b->writer, b->pairs, s->labels_count, b->settled.v, b->settled.n, err);
+    return block_writer_series(&b->writer, b->pairs, s->labels_count, b->settled.v, b->settled.n,
+                               err);
 }
 
-bool head_write_block(struct head *h, struct str parent, struct block_meta *meta, bool *written, struct err *err)
+bool head_write_block(struct head *h, struct str parent, struct block_meta *meta, bool *written,
+                      struct err *err)
 {
-    struct block_out b = { .h = h, .mint = meta->mint, .maxt = meta->maxt - 1, .ooo = meta->from_out_of_order };
+    struct block_out b = {
+        .h = h, .mint = meta->mint, .maxt = meta->maxt - 1, .ooo = meta->from_out_of_order
+    };
     struct isolation_user user;
     arena_init(&b.arena, ARENA_NO_LIMIT);
     b.found.arena = b.settled.arena = &b.arena;
     isolation_reader_open(&h->isolation, &user, b.mint); /* keeps texts and files */
     *written = false;
     gather(&b);
-    bool ok = b.n == 0 || block_writer_open(&b.writer, h->fs, parent, &meta->ulid, b.texts, b.texts_count, err);
+    bool ok = b.n == 0 ||
+              block_writer_open(&b.writer, h->fs, parent, &meta->ulid, b.texts, b.texts_count, err);
     for (size_t i = 0; ok && i < b.n; i++)
         ok = write_series(&b, b.slots[i], err);
     ok = ok && (b.n == 0 || block_writer_finish(&b.writer, meta, written, err));

@@ -18,7 +18,8 @@
 
 static bool checkpoint_number(struct str name, uint32_t *number)
 {
-    return str_starts(name, STR(NAME_CHECKPOINT)) && name_number(str_from(name, sizeof NAME_CHECKPOINT - 1), number);
+    return str_starts(name, STR(NAME_CHECKPOINT)) &&
+           name_number(str_from(name, sizeof NAME_CHECKPOINT - 1), number);
 }
 
 bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number, struct err *err)
@@ -113,8 +114,10 @@ static bool put(struct checkpoint_writer *w, struct err *err)
 static enum record_type histogram_type(const struct record_histogram *h)
 {
     if (h->h)
-        return h->h->schema == HISTOGRAM_SCHEMA_CUSTOM ? RECORD_CUSTOM_HISTOGRAMS : RECORD_HISTOGRAMS;
-    return h->fh->schema == HISTOGRAM_SCHEMA_CUSTOM ? RECORD_CUSTOM_FLOAT_HISTOGRAMS : RECORD_FLOAT_HISTOGRAMS;
+        return h->h->schema == HISTOGRAM_SCHEMA_CUSTOM ? RECORD_CUSTOM_HISTOGRAMS
+                                                       : RECORD_HISTOGRAMS;
+    return h->fh->schema == HISTOGRAM_SCHEMA_CUSTOM ? RECORD_CUSTOM_FLOAT_HISTOGRAMS
+                                                    : RECORD_FLOAT_HISTOGRAMS;
 }
 
 static bool put_histograms(struct checkpoint_writer *w, struct err *err)
@@ -205,7 +208,8 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
     case RECORD_METADATA:
         for (size_t i = 0; i < r->n; i++) {
             if (w->keep(w->arg, r->metadata[i].ref))
-                mem_free(map64_put(&w->metadata, r->metadata[i].ref, record_metadata_dup(&r->metadata[i].m)));
+                mem_free(map64_put(&w->metadata, r->metadata[i].ref,
+                                   record_metadata_dup(&r->metadata[i].m)));
         }
         return true;
     case RECORD_UNKNOWN:
@@ -221,8 +225,8 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
 }
 
 /* Does by its times what can be done with the record as a whole; false: its items have to be asked. */
-static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, struct str packed, struct wal_bounds bounds, bool *ok,
-                      struct err *err)
+static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, struct str packed,
+                      struct wal_bounds bounds, bool *ok, struct err *err)
 {
     *ok = true;
     if (bounds.maxt < w->mint)
@@ -233,8 +237,8 @@ static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, s
     return true;
 }
 
-static bool put_packed(struct checkpoint_writer *w, struct wal_reader *r, struct str packed, const struct wal_times *times,
-                       struct err *err)
+static bool put_packed(struct checkpoint_writer *w, struct wal_reader *r, struct str packed,
+                       const struct wal_times *times, struct err *err)
 {
     struct str record = packed;
     bool ok;
@@ -243,13 +247,14 @@ static bool put_packed(struct checkpoint_writer *w, struct wal_reader *r, struct
         return ok;
     if (!wal_reader_unpack(r, &record, err) || !record_decode(&w->record, record, err))
         return false;
-    if (record.n && record_has_times((uint8_t)record.p[0]) && put_whole(w, r, packed, record_bounds(&w->record), &ok, err))
+    if (record.n && record_has_times((uint8_t)record.p[0]) &&
+        put_whole(w, r, packed, record_bounds(&w->record), &ok, err))
         return ok;
     return put_record(w, err);
 }
 
-static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str dir, uint32_t first, uint32_t last,
-                         const struct wal_times *times, struct err *err)
+static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str dir, uint32_t first,
+                         uint32_t last, const struct wal_times *times, struct err *err)
 {
     struct wal_reader r;
     struct str packed;
@@ -271,10 +276,13 @@ static bool put_all(struct checkpoint_writer *w, const struct checkpoint_plan *p
     bool found = false, ok = checkpoint_last(p->fs, p->dir, &found, &number, err);
     if (ok && found) {
         if (first > number + 1)
-            ok = err_set(err, ERR_CORRUPT, "unexpected gap to last checkpoint. expected:%u, requested:%u", number + 1, first);
+            ok = err_set(err, ERR_CORRUPT,
+                         "unexpected gap to last checkpoint. expected:%u, requested:%u", number + 1,
+                         first);
         struct str last = CHECKPOINT_PATH(p->dir, number);
         ok = ok && wal_segments_list(p->fs, last, &s, err) &&
-             (s.n == 0 || put_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
+             (s.n == 0 ||
+              put_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
         if (first <= number)
             first = number + 1;
     }
@@ -293,15 +301,18 @@ static bool put_metadata(struct checkpoint_writer *w, struct err *err)
     return put(w, err);
 }
 
-static bool put_log_or_memory(struct checkpoint_writer *w, const struct checkpoint_plan *p, struct err *err)
+static bool put_log_or_memory(struct checkpoint_writer *w, const struct checkpoint_plan *p,
+                              struct err *err)
 {
     struct err cause = { 0 };
     bool whole = put_all(w, p, &cause);
     if (!whole && (!p->rest || atomic_load(&w->out.is_stalled)))
         return err_copy(err, &cause);
     if (!whole && !p->all_from_memory)
-        log_error("Part of the log cannot be read: the checkpoint takes it from memory", LOG_ERR(&cause));
-    return put_metadata(w, err) && ((whole && !p->all_from_memory) || p->rest(p->arg, &w->out, err));
+        log_error("Part of the log cannot be read: the checkpoint takes it from memory",
+                  LOG_ERR(&cause));
+    return put_metadata(w, err) &&
+           ((whole && !p->all_from_memory) || p->rest(p->arg, &w->out, err));
 }
 
 static void writer_deinit(struct checkpoint_writer *w)
@@ -318,7 +329,9 @@ static void writer_deinit(struct checkpoint_writer *w)
 bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
 {
     ASSERT(p->rest || !p->all_from_memory);
-    struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint, .keep = p->keep, .arg = p->arg };
+    struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint,
+                                   .keep = p->keep,
+                                   .arg = p->arg };
     struct wal_options o = { .write_bytes = WRITE_BYTES };
     struct wal_times times = { 0 };
     struct fs *fs = p->fs;

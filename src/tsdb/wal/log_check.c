@@ -21,7 +21,8 @@ static enum verdict unreachable(const struct err *why)
 }
 
 /* Do the bytes between two sums of a segment lead from one to the other? */
-static enum verdict read_back(struct fs *fs, struct str path, struct wal_sum from, struct wal_sum to)
+static enum verdict read_back(struct fs *fs, struct str path, struct wal_sum from,
+                              struct wal_sum to)
 {
     ASSERT(from.bytes <= to.bytes); /* G2 of log_write.c: a segment only grows */
     struct fs_file *f;
@@ -30,7 +31,8 @@ static enum verdict read_back(struct fs *fs, struct str path, struct wal_sum fro
         return unreachable(&err);
     uint8_t *p = mem_alloc(READ_BYTES);
     for (size_t got; from.bytes < to.bytes; from.bytes += got) {
-        size_t n = to.bytes - from.bytes < READ_BYTES ? (size_t)(to.bytes - from.bytes) : READ_BYTES;
+        size_t n =
+            to.bytes - from.bytes < READ_BYTES ? (size_t)(to.bytes - from.bytes) : READ_BYTES;
         if (!fs->read(fs, f, from.bytes, p, n, &got, &err) || got < n)
             break;
         from.crc = crc32c(from.crc, p, got);
@@ -56,9 +58,11 @@ static enum verdict check_finished(struct fs *fs, struct str path, struct wal_fi
     return v;
 }
 
-static enum verdict check_current(struct wal *w, struct str path, struct wal_sum now, enum wal_look how)
+static enum verdict check_current(struct wal *w, struct str path, struct wal_sum now,
+                                  enum wal_look how)
 {
-    if (how == WAL_LOOK_LAST || w->checked.segment != now.segment || ++w->looks % (now.bytes / LOOK_BYTES + 1) == 0)
+    if (how == WAL_LOOK_LAST || w->checked.segment != now.segment ||
+        ++w->looks % (now.bytes / LOOK_BYTES + 1) == 0)
         w->checked = (struct wal_sum){ 0 };
     enum verdict v = read_back(w->fs, path, w->checked, now);
     if (v == WHOLE)

@@ -30,8 +30,10 @@ struct wal_segments { /* numbers, ascending */
 };
 /* Lists <dir>; ERR_CORRUPT ("segments are not sequential") if a number is missing between first and last. A missing
  * directory has none. */
-MUST_CHECK bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segments *out, struct err *err);
-MUST_CHECK bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out, struct err *err); /* the same, gaps and all */
+MUST_CHECK bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segments *out,
+                                  struct err *err);
+MUST_CHECK bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
+                                   struct err *err); /* the same, gaps and all */
 void wal_segments_deinit(struct wal_segments *s);
 #define WAL_SEGMENT_PATH(dir, number) PATH("%.*s/%08u", STR_ARG(dir), (uint32_t)(number))
 
@@ -39,37 +41,43 @@ void wal_segments_deinit(struct wal_segments *s);
 
 struct wal_reader {
     struct fs *fs;
-    struct str dir;        /* borrowed */
+    struct str dir; /* borrowed */
     uint32_t next_segment, last_segment;
     struct fs_file *file;
-    uint32_t segment;      /* being read */
-    uint64_t offset;       /* of the next fragment in it */
-    uint64_t record_at;    /* where the last record begins */
-    uint64_t record_end;   /* after the last whole record in it */
-    uint8_t *page;         /* buffer */
-    uint64_t buffer_at;    /* its place in the file */
+    uint32_t segment;    /* being read */
+    uint64_t offset;     /* of the next fragment in it */
+    uint64_t record_at;  /* where the last record begins */
+    uint64_t record_end; /* after the last whole record in it */
+    uint8_t *page;       /* buffer */
+    uint64_t buffer_at;  /* its place in the file */
     size_t buffer_n;
     bool file_ended;
     struct buf joined, plain; /* fragments; decompressed */
     bool in_record;
-    uint8_t compression;   /* of the last record */
+    uint8_t compression; /* of the last record */
 };
 /* Reads segments first .. last of dir, starting at byte `offset` of the first. */
-MUST_CHECK bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first, uint32_t last,
-                                uint64_t offset, struct err *err);
+MUST_CHECK bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first,
+                                uint32_t last, uint64_t offset, struct err *err);
 /* The next record, valid until the next call. *got false: the end. ERR_CORRUPT: damage after r->record_end of r->segment;
  * other codes: the file could not be read. */
-MUST_CHECK bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got, struct err *err);
+MUST_CHECK bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got,
+                                struct err *err);
 /* The same record as it was logged; r->compression says how to read it. */
-MUST_CHECK bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got, struct err *err);
-uint8_t wal_reader_type(const struct wal_reader *r, struct str packed); /* without unpacking it; 0: it does not show */
-MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err); /* of the last one; in place */
+MUST_CHECK bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got,
+                                       struct err *err);
+uint8_t wal_reader_type(const struct wal_reader *r,
+                        struct str packed); /* without unpacking it; 0: it does not show */
+MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record,
+                                  struct err *err); /* of the last one; in place */
 void wal_reader_close(struct wal_reader *r);
-void wal_reader_refresh(struct wal_reader *r); /* what was read ahead is read again: the segment has grown */
+void wal_reader_refresh(
+    struct wal_reader *r); /* what was read ahead is read again: the segment has grown */
 
 /* Cuts the log behind the last whole record before the damage: later segments go, the damaged one ends there. It is not
  * padded to a page: a full disk is what tears a log. `segment` and `record_end` are the reader's. */
-MUST_CHECK bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end, struct err *err);
+MUST_CHECK bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end,
+                           struct err *err);
 
 /* ---- writing ---- */
 
@@ -90,21 +98,22 @@ struct wal {
     struct path dir;
     struct lock lock;
     struct fs_file *file;
-    uint32_t segment;      /* being written */
-    uint64_t at;           /* bytes of it on disk */
-    uint32_t crc;          /* of those */
-    struct buf pending;    /* framed, not written: at most one batch unless the disk is full */
+    uint32_t segment;   /* being written */
+    uint64_t at;        /* bytes of it on disk */
+    uint32_t crc;       /* of those */
+    struct buf pending; /* framed, not written: at most one batch unless the disk is full */
     uint64_t segment_bytes;
     uint64_t pending_max_bytes;
     uint64_t write_bytes;
     struct wal_times times;
-    uint32_t skip;         /* batches to go before the next try while stalled */
+    uint32_t skip;               /* batches to go before the next try while stalled */
     struct fs_file *unsynced[8]; /* finished segments, for wal_maintain() */
     size_t unsynced_count;
-    uint32_t left_first, left_end; /* segments that an earlier process left, perhaps unsynced; for wal_maintain() */
+    uint32_t left_first,
+        left_end; /* segments that an earlier process left, perhaps unsynced; for wal_maintain() */
     struct wal_finished *finished; /* ascending */
     size_t finished_count, finished_capacity;
-    struct wal_sum checked;        /* by the last of `looks`; wal_find_damage() */
+    struct wal_sum checked; /* by the last of `looks`; wal_find_damage() */
     uint64_t looks;
     _Atomic uint32_t current_segment;
     _Atomic bool is_stalled; /* the last write failed; changes under the lock */
@@ -114,11 +123,14 @@ struct wal {
 struct wal_options {
     uint64_t segment_bytes;     /* 0: WAL_SEGMENT_BYTES */
     uint64_t pending_max_bytes; /* 0: 256 MiB */
-    uint64_t write_bytes;       /* a log that nobody needs before it is closed is written in pieces of so many; 0: at once */
-    struct wal_times *times;    /* of the segments that are there; taken over. NULL: nothing is known of them */
+    uint64_t
+        write_bytes; /* a log that nobody needs before it is closed is written in pieces of so many; 0: at once */
+    struct wal_times
+        *times; /* of the segments that are there; taken over. NULL: nothing is known of them */
 };
 /* Opens dir (made if missing) for writing at a new segment after the last one and the last checkpoint. */
-MUST_CHECK bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o, struct err *err);
+MUST_CHECK bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o,
+                         struct err *err);
 void wal_close(struct wal *w); /* pads, syncs */
 
 struct wal_item {

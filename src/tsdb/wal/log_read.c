@@ -85,8 +85,8 @@ static bool next_segment(struct wal_reader *r, uint64_t offset, struct err *err)
     return true;
 }
 
-bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first, uint32_t last, uint64_t offset,
-                     struct err *err)
+bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first,
+                     uint32_t last, uint64_t offset, struct err *err)
 {
     *r = (struct wal_reader){ .fs = fs, .dir = dir, .next_segment = first, .last_segment = last };
     if (!next_segment(r, offset, err))
@@ -165,7 +165,8 @@ static bool skip_padding(struct wal_reader *r, size_t left, struct err *err)
 }
 
 /* One fragment at r->offset. *whole: it ended a record, which is in r->joined (or, unfragmented, in *record). */
-static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct str *record, struct err *err)
+static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct str *record,
+                          struct err *err)
 {
     ASSERT(left >= WAL_FRAGMENT_HEADER);
     const uint8_t *p;
@@ -190,7 +191,8 @@ static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct
     if (first && r->in_record)
         return corrupt(r, err, "unexpected %s record", type == FRAGMENT_FULL ? "full" : "first");
     if (!first && !r->in_record)
-        return corrupt(r, err, "unexpected %s record, dropping buffer", type == FRAGMENT_LAST ? "last" : "middle");
+        return corrupt(r, err, "unexpected %s record, dropping buffer",
+                       type == FRAGMENT_LAST ? "last" : "middle");
     struct str data = str_of((const char *)p + WAL_FRAGMENT_HEADER, n);
     r->offset += WAL_FRAGMENT_HEADER + n;
     *whole = type == FRAGMENT_FULL || type == FRAGMENT_LAST;
@@ -297,12 +299,14 @@ static bool remove_later(struct fs *fs, struct str dir, uint32_t segment, struct
     return ok;
 }
 
-bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end, struct err *err)
+bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end,
+                struct err *err)
 {
     struct fs_file *f = NULL;
     bool ok = remove_later(fs, dir, segment, err) &&
               fs->open(fs, WAL_SEGMENT_PATH(dir, segment), FS_READ | FS_WRITE, &f, err) &&
-              fs->truncate(fs, f, record_end, err) && fs->sync(fs, f, err) && fs->sync_dir(fs, dir, err);
+              fs->truncate(fs, f, record_end, err) && fs->sync(fs, f, err) &&
+              fs->sync_dir(fs, dir, err);
     if (f)
         fs->close(fs, f);
     return ok;

@@ -17,17 +17,18 @@
 #include "wire/snappy.h"
 #include "wire/zstd.h"
 
-#define SKIP             64
-#define PENDING_BYTES    (256u << 20)
-#define ZSTD_LEVEL       1
-#define PACK_BYTES_MIN   32 /* shorter records do not get smaller */
-#define KEEP_BYTES       (4u << 20) /* of the buffer's memory, once a backlog was written */
+#define SKIP           64
+#define PENDING_BYTES  (256u << 20)
+#define ZSTD_LEVEL     1
+#define PACK_BYTES_MIN 32         /* shorter records do not get smaller */
+#define KEEP_BYTES     (4u << 20) /* of the buffer's memory, once a backlog was written */
 
 static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 {
     ASSERT(w->pending.n == 0); /* G2: that belongs to the segment before */
     struct fs_file *f;
-    if (!w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err))
+    if (!w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number),
+                     FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err))
         return false;
     w->file = f;
     w->segment = number;
@@ -38,7 +39,8 @@ static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 
 static void note_finished(struct wal *w, struct wal_finished f)
 {
-    ASSERT(w->finished_count == 0 || w->finished[w->finished_count - 1].sum.segment < f.sum.segment);
+    ASSERT(w->finished_count == 0 ||
+           w->finished[w->finished_count - 1].sum.segment < f.sum.segment);
     MEM_RESERVE(w->finished, w->finished_capacity, w->finished_count + 1);
     w->finished[w->finished_count++] = f;
 }
@@ -50,7 +52,8 @@ static bool first_segment(struct wal *w, struct str dir, uint32_t *number, struc
     struct wal_segments s = { 0 };
     bool found;
     uint32_t checkpoint = 0;
-    bool ok = checkpoint_last(w->fs, dir, &found, &checkpoint, err) && wal_segments_list(w->fs, dir, &s, err);
+    bool ok = checkpoint_last(w->fs, dir, &found, &checkpoint, err) &&
+              wal_segments_list(w->fs, dir, &s, err);
     *number = s.n ? s.v[s.n - 1] + 1 : 0;
     if (ok && found && *number <= checkpoint) {
         for (size_t i = 0; ok && i < s.n; i++)
@@ -62,17 +65,22 @@ static bool first_segment(struct wal *w, struct str dir, uint32_t *number, struc
         for (size_t i = 0; ok && i < s.n; i++) {
             struct fs_stat st = { 0 };
             ok = w->fs->stat(w->fs, WAL_SEGMENT_PATH(dir, s.v[i]), &st, err);
-            note_finished(w, (struct wal_finished){ { .segment = s.v[i], .bytes = st.size_bytes }, true, st.mtime_ms });
+            note_finished(w, (struct wal_finished){ { .segment = s.v[i], .bytes = st.size_bytes },
+                                                    true,
+                                                    st.mtime_ms });
         }
     }
     wal_segments_deinit(&s);
     return ok;
 }
 
-bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o, struct err *err)
+bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o,
+              struct err *err)
 {
     uint32_t number;
-    *w = (struct wal){ .fs = fs, .segment_bytes = WAL_SEGMENT_BYTES, .pending_max_bytes = PENDING_BYTES };
+    *w = (struct wal){ .fs = fs,
+                       .segment_bytes = WAL_SEGMENT_BYTES,
+                       .pending_max_bytes = PENDING_BYTES };
     lock_init(&w->lock);
     path_set(&w->dir, "%.*s", STR_ARG(dir));
     if (o && o->segment_bytes)
@@ -85,8 +93,8 @@ bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_opt
         w->times = *o->times;
         *o->times = (struct wal_times){ 0 };
     }
-    bool ok = fs->mkdir(fs, dir, err) && first_segment(w, dir, &number, err) && segment_open(w, number, err) &&
-              fs->sync_dir(fs, dir, err);
+    bool ok = fs->mkdir(fs, dir, err) && first_segment(w, dir, &number, err) &&
+              segment_open(w, number, err) && fs->sync_dir(fs, dir, err);
     if (!ok)
         wal_close(w);
     return ok;
@@ -199,9 +207,11 @@ struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf
 /* Frames one record at the end of `pending`. */
 static void frame(struct wal *w, const struct wal_item *item)
 {
-    ASSERT((item->compression & ~(WAL_SNAPPY | WAL_ZSTD)) == 0); /* the other bits are the fragment's type */
+    ASSERT((item->compression & ~(WAL_SNAPPY | WAL_ZSTD)) ==
+           0); /* the other bits are the fragment's type */
     struct str rest = item->bytes;
-    wal_times_note(&w->times, w->segment, end_of(w), item->bounds ? *item->bounds : WAL_BOUNDS_UNKNOWN);
+    wal_times_note(&w->times, w->segment, end_of(w),
+                   item->bounds ? *item->bounds : WAL_BOUNDS_UNKNOWN);
     for (bool first = true; first || rest.n > 0; first = false) {
         size_t room = WAL_PAGE_BYTES - (size_t)(end_of(w) % WAL_PAGE_BYTES);
         ASSERT(room >= WAL_FRAGMENT_HEADER);

@@ -1,11 +1,11 @@
 #include "tsdb/wal/packed_samples_int.h"
 
-#define LENGTH_BYTES 3    /* of the varint that a block begins with, at most */
-#define HEAD_BYTES   17   /* type, first reference, first time */
-#define SAMPLE_ROOM  40   /* the longest sample with its tags, and a word that is written beyond */
-#define LITERAL_FULL 40   /* a literal of so many bytes takes no more: a tag holds 60 */
-#define COPY_MIN     4    /* a shorter one saves nothing */
-#define COPY_MAX     11   /* these two: of a copy in two bytes */
+#define LENGTH_BYTES 3  /* of the varint that a block begins with, at most */
+#define HEAD_BYTES   17 /* type, first reference, first time */
+#define SAMPLE_ROOM  40 /* the longest sample with its tags, and a word that is written beyond */
+#define LITERAL_FULL 40 /* a literal of so many bytes takes no more: a tag holds 60 */
+#define COPY_MIN     4  /* a shorter one saves nothing */
+#define COPY_MAX     11 /* these two: of a copy in two bytes */
 #define DISTANCE_MAX 2047
 #define SEEN_BITS    6
 
@@ -37,7 +37,8 @@ static inline size_t varint_bytes(uint64_t v)
 }
 
 /* The bytes of v from the `from`th on. `differs` has the bits in which the value `distance` before it is another; some are. */
-static inline void value_rest(struct block *b, uint64_t v, size_t from, uint64_t differs, size_t distance)
+static inline void value_rest(struct block *b, uint64_t v, size_t from, uint64_t differs,
+                              size_t distance)
 {
     const size_t same = (uint32_t)differs ? 0 : (size_t)__builtin_ctzll(differs) / 8;
     put_be64(literal(b, sizeof v - from - same), v << 8 * from);
@@ -53,10 +54,12 @@ static inline size_t pack(struct block *b, const struct record_sample *v, size_t
         size_t end; /* in the record; 0: there is none */
     } seen[1 << SEEN_BITS] = { 0 };
     const struct record_sample first = v[0];
-    uint64_t last = (uint64_t)first.t, run_ref = UINT64_MAX, run_t = 0; /* a run: samples whose places differ in the first byte alone */
-    size_t end = HEAD_BYTES, run_end = 0, place = 0;                    /* run_end: of its first sample */
+    uint64_t last = (uint64_t)first.t, run_ref = UINT64_MAX,
+             run_t = 0; /* a run: samples whose places differ in the first byte alone */
+    size_t end = HEAD_BYTES, run_end = 0, place = 0; /* run_end: of its first sample */
     for (const struct record_sample *s = v; s < v + n; last = s++->v) {
-        const uint64_t ref = zigzag((int64_t)(s->ref - first.ref)), t = (uint64_t)s->t - (uint64_t)first.t, value = s->v;
+        const uint64_t ref = zigzag((int64_t)(s->ref - first.ref)),
+                       t = (uint64_t)s->t - (uint64_t)first.t, value = s->v;
         if (UNLIKELY(ref >> 7 != run_ref || t != run_t)) {
             run_ref = ref >> 7;
             run_t = t;
@@ -74,7 +77,8 @@ static inline size_t pack(struct block *b, const struct record_sample *v, size_t
         seen[slot].v = value;
         seen[slot].end = end;
         size_t same = differs ? (size_t)__builtin_clzll(differs) / 8 : sizeof value;
-        if (end - distance >= run_end && place - 1 + same >= COPY_MIN && place - 1 + same <= COPY_MAX) {
+        if (end - distance >= run_end && place - 1 + same >= COPY_MIN &&
+            place - 1 + same <= COPY_MAX) {
             *literal(b, 1) = (uint8_t)(run_ref ? ref | 0x80 : ref);
             copy(b, place - 1 + same, distance);
         } else {
@@ -100,7 +104,8 @@ void packed_samples_write(struct buf *out, const struct record_sample *v, size_t
     head[0] = RECORD_SAMPLES;
     put_be64(head + 1, v[0].ref);
     put_be64(head + 9, (uint64_t)v[0].t);
-    const size_t length_bytes = put_uvarint(start, pack(&b, v, n)), rest = (size_t)(b.p - start) - LENGTH_BYTES;
+    const size_t length_bytes = put_uvarint(start, pack(&b, v, n)),
+                 rest = (size_t)(b.p - start) - LENGTH_BYTES;
     ASSERT(length_bytes <= LENGTH_BYTES);
     if (length_bytes < LENGTH_BYTES)
         memmove(start + length_bytes, start + LENGTH_BYTES, rest);

@@ -8,7 +8,15 @@
 
 #include "base/mem.h"
 
-enum { SLOT_SERIES, SLOT_SAMPLES, SLOT_HISTOGRAMS, SLOT_TOMBSTONES, SLOT_EXEMPLARS, SLOT_MARKERS, SLOT_METADATA };
+enum {
+    SLOT_SERIES,
+    SLOT_SAMPLES,
+    SLOT_HISTOGRAMS,
+    SLOT_TOMBSTONES,
+    SLOT_EXEMPLARS,
+    SLOT_MARKERS,
+    SLOT_METADATA
+};
 
 /* The array with room for one more item. */
 static void *room(struct record *r, unsigned slot, void *array, size_t size)
@@ -126,7 +134,8 @@ static void put_float(struct buf *b, const struct float_histogram *h)
     put_bounds(b, h->schema, h->custom_values, h->custom_values_count);
 }
 
-void record_put_histogram(struct buf *b, const struct int_histogram *h, const struct float_histogram *fh)
+void record_put_histogram(struct buf *b, const struct int_histogram *h,
+                          const struct float_histogram *fh)
 {
     if (h)
         put_int(b, h);
@@ -242,8 +251,11 @@ static void decode_samples(struct record *r, struct cursor *c)
     struct record_sample *s = r->samples;
     while (cursor_more(c)) {
         const uint8_t *p = c->p;
-        for (const uint8_t *end = c->end; end - p > 11 && p[0] >= 0x80 && p[1] < 0x80 && p[2] == 0; p += 11) /* most of a scrape */
-            *s++ = (struct record_sample){ ref0 + (uint64_t)unzigzag((p[0] & 0x7fu) | (uint64_t)p[1] << 7), (int64_t)t0, get_be64(p + 3) };
+        for (const uint8_t *end = c->end; end - p > 11 && p[0] >= 0x80 && p[1] < 0x80 && p[2] == 0;
+             p += 11) /* most of a scrape */
+            *s++ = (struct record_sample){ ref0 + (uint64_t)unzigzag((p[0] & 0x7fu) | (uint64_t)p[1]
+                                                                                          << 7),
+                                           (int64_t)t0, get_be64(p + 3) };
         c->p = p;
         s->ref = ref0 + (uint64_t)take_varint(c);
         s->t = (int64_t)(t0 + (uint64_t)take_varint(c));
@@ -282,7 +294,8 @@ static void decode_samples_v2(struct record *r, struct cursor *c)
 
 static bool schema_known(int32_t schema)
 {
-    return schema == HISTOGRAM_SCHEMA_CUSTOM || (schema >= HISTOGRAM_SCHEMA_MIN && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
+    return schema == HISTOGRAM_SCHEMA_CUSTOM ||
+           (schema >= HISTOGRAM_SCHEMA_MIN && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
 }
 
 /* What a chunk relies on. Counts are not judged: older versions took some that would be refused now. */
@@ -306,7 +319,8 @@ static bool layout_fits(const struct int_histogram *h, const struct float_histog
            spans_fit(fh->negative.spans, fh->negative.spans_count, fh->negative.buckets_count);
 }
 
-static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t, bool is_float)
+static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t,
+                           bool is_float)
 {
     r->histograms = room(r, SLOT_HISTOGRAMS, r->histograms, sizeof *r->histograms);
     struct record_histogram *s = &r->histograms[r->n];
@@ -420,20 +434,43 @@ bool record_decode(struct record *r, struct str bytes, struct err *err)
     struct cursor c = cursor_of(bytes.p + 1, bytes.n - 1);
     uint8_t type = (uint8_t)bytes.p[0];
     switch (type) {
-    case RECORD_SERIES: decode_series(r, &c); break;
-    case RECORD_SAMPLES: decode_samples(r, &c); break;
-    case RECORD_TOMBSTONES: decode_tombstones(r, &c); break;
-    case RECORD_EXEMPLARS: decode_exemplars(r, &c); break;
-    case RECORD_MMAP_MARKERS: decode_markers(r, &c); break;
-    case RECORD_METADATA: decode_metadata(r, &c); break;
+    case RECORD_SERIES:
+        decode_series(r, &c);
+        break;
+    case RECORD_SAMPLES:
+        decode_samples(r, &c);
+        break;
+    case RECORD_TOMBSTONES:
+        decode_tombstones(r, &c);
+        break;
+    case RECORD_EXEMPLARS:
+        decode_exemplars(r, &c);
+        break;
+    case RECORD_MMAP_MARKERS:
+        decode_markers(r, &c);
+        break;
+    case RECORD_METADATA:
+        decode_metadata(r, &c);
+        break;
     case RECORD_HISTOGRAMS:
-    case RECORD_CUSTOM_HISTOGRAMS: decode_histograms(r, &c, false); break;
+    case RECORD_CUSTOM_HISTOGRAMS:
+        decode_histograms(r, &c, false);
+        break;
     case RECORD_FLOAT_HISTOGRAMS:
-    case RECORD_CUSTOM_FLOAT_HISTOGRAMS: decode_histograms(r, &c, true); break;
-    case RECORD_SAMPLES_V2: decode_samples_v2(r, &c); break;
-    case RECORD_HISTOGRAMS_V2: decode_histograms_v2(r, &c, false); break;
-    case RECORD_FLOAT_HISTOGRAMS_V2: decode_histograms_v2(r, &c, true); break;
-    default: return true;
+    case RECORD_CUSTOM_FLOAT_HISTOGRAMS:
+        decode_histograms(r, &c, true);
+        break;
+    case RECORD_SAMPLES_V2:
+        decode_samples_v2(r, &c);
+        break;
+    case RECORD_HISTOGRAMS_V2:
+        decode_histograms_v2(r, &c, false);
+        break;
+    case RECORD_FLOAT_HISTOGRAMS_V2:
+        decode_histograms_v2(r, &c, true);
+        break;
+    default:
+        return true;
     }
     if (c.bad) {
         r->n = 0;
@@ -456,7 +493,8 @@ struct wal_bounds record_bounds(const struct record *r)
     struct wal_bounds b = WAL_BOUNDS_NONE;
     for (size_t i = 0; i < r->n && r->type == RECORD_SAMPLES; i++)
         wal_bounds_add(&b, r->samples[i].t);
-    for (size_t i = 0; i < r->n && (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS); i++)
+    for (size_t i = 0;
+         i < r->n && (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS); i++)
         wal_bounds_add(&b, r->histograms[i].t);
     for (size_t i = 0; i < r->n && r->type == RECORD_EXEMPLARS; i++)
         wal_bounds_add(&b, r->exemplars[i].e.t);
@@ -474,12 +512,14 @@ bool record_has_times(uint8_t type)
     case RECORD_CUSTOM_FLOAT_HISTOGRAMS:
     case RECORD_SAMPLES_V2:
     case RECORD_HISTOGRAMS_V2:
-    case RECORD_FLOAT_HISTOGRAMS_V2: return true;
+    case RECORD_FLOAT_HISTOGRAMS_V2:
+        return true;
     case RECORD_UNKNOWN:
     case RECORD_SERIES:
     case RECORD_TOMBSTONES:
     case RECORD_MMAP_MARKERS:
-    case RECORD_METADATA: break;
+    case RECORD_METADATA:
+        break;
     }
     return false;
 }
@@ -520,7 +560,8 @@ void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t re
     record_put_histogram(b, h, fh);
 }
 
-void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, const struct exemplar *e)
+void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
+                          const struct exemplar *e)
 {
     ASSERT(b->n > 0 && b->p[0] == RECORD_EXEMPLARS);
     put_place(b, ref0, t0, ref, e->t);
@@ -552,7 +593,8 @@ struct series_metadata *record_metadata_dup(const struct series_metadata *m)
 {
     struct series_metadata *copy = mem_alloc(sizeof *copy + m->unit.n + m->help.n);
     char *text = (char *)(copy + 1);
-    *copy = (struct series_metadata){ m->type, str_of(text, m->unit.n), str_of(text + m->unit.n, m->help.n) };
+    *copy = (struct series_metadata){ m->type, str_of(text, m->unit.n),
+                                      str_of(text + m->unit.n, m->help.n) };
     if (m->unit.n)
         memcpy(text, m->unit.p, m->unit.n);
     if (m->help.n)

@@ -58,7 +58,8 @@ struct record_metadata {
 
 /* One decoded record; arrays are reused from record to record, texts point into the record. */
 struct record {
-    enum record_type type; /* v2 and custom-bucket ones are given as their plain types; 0: skip it */
+    enum record_type
+        type; /* v2 and custom-bucket ones are given as their plain types; 0: skip it */
     size_t n;
     struct record_series *series;
     struct record_sample *samples;
@@ -86,7 +87,8 @@ void record_begin(struct buf *b, enum record_type type);
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
 /* ref0 and t0 are those of the first item of the batch. */
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0);
-static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t, uint64_t v)
+static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
+                                      int64_t t, uint64_t v)
 {
     enum { ITEM_BYTES_MAX = 2 * UVARINT_MAX + 8 };
     if (UNLIKELY(b->capacity - b->n <= ITEM_BYTES_MAX))
@@ -100,17 +102,20 @@ static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, 
 }
 void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
                            const struct int_histogram *h, const struct float_histogram *fh);
-void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, const struct exemplar *e);
+void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
+                          const struct exemplar *e);
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i);
 void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m);
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref);
 
-struct series_metadata *record_metadata_dup(const struct series_metadata *m); /* one heap block with its texts */
+struct series_metadata *record_metadata_dup(
+    const struct series_metadata *m); /* one heap block with its texts */
 
 /* Bodies that chunk snapshots use, too. */
 void record_put_labels(struct buf *b, struct labels ls);
 bool record_take_labels(struct cursor *c, struct arena *a, struct labels *out);
-void record_put_histogram(struct buf *b, const struct int_histogram *h, const struct float_histogram *fh);
+void record_put_histogram(struct buf *b, const struct int_histogram *h,
+                          const struct float_histogram *fh);
 struct int_histogram *record_take_int_histogram(struct cursor *c, struct arena *a);
 struct float_histogram *record_take_float_histogram(struct cursor *c, struct arena *a);
 

@@ -14,7 +14,8 @@ int clock_gettime(clockid_t clock, struct timespec *t)
 {
     if (!true_time) { /* the first call comes before the first thread */
         *(void **)&true_time = dlsym(RTLD_NEXT, "clock_gettime");
-        skew = mmap(NULL, sizeof *skew, PROT_READ, MAP_SHARED, open(getenv("SKEW_FILE"), O_RDONLY), 0);
+        skew =
+            mmap(NULL, sizeof *skew, PROT_READ, MAP_SHARED, open(getenv("SKEW_FILE"), O_RDONLY), 0);
     }
     int rc = true_time(clock, t);
     if (clock == CLOCK_REALTIME)

@@ -51,7 +51,8 @@ static void name_block(struct str path)
 
 static bool goes(const char *call, struct str path, struct err *err)
 {
-    static const char *const changing[] = { "create", "write", "sync", "truncate", "rename", "remove", "sync-dir", "link", NULL };
+    static const char *const changing[] = { "create", "write",    "sync", "truncate", "rename",
+                                            "remove", "sync-dir", "link", NULL };
     struct disk_calls *c = disk.calls;
     enum err_code code = disk.dead ? ERR_IO : ERR_NONE;
     if (c) {
@@ -60,18 +61,21 @@ static bool goes(const char *call, struct str path, struct err *err)
         code = c->n++ == c->failing ? ERR_IO : code;
     }
     for (struct fault *f = disk.faults; f < disk.faults + disk.faults_count; f++)
-        if (str_eq(f->call, str_c(call)) && str_contains(PATH("%.*s$", STR_ARG(path)), f->part) && f->after-- <= 0 && f->times-- > 0)
+        if (str_eq(f->call, str_c(call)) && str_contains(PATH("%.*s$", STR_ARG(path)), f->part) &&
+            f->after-- <= 0 && f->times-- > 0)
             code = f->code;
     if (disk.tracing && str_is_one_of(str_c(call), changing))
         scenario_say("%s %.*s%s", call, STR_ARG(path), code ? " fails" : "");
     return code == ERR_NONE || err_set(err, code, "the disk fails");
 }
 
-static bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **out, struct err *err)
+static bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **out,
+                      struct err *err)
 {
     struct fs_file *file;
     (void)fs;
-    if (!goes(flags & FS_CREATE ? "create" : "open", path, err) || !below()->open(below(), path, flags, &file, err))
+    if (!goes(flags & FS_CREATE ? "create" : "open", path, err) ||
+        !below()->open(below(), path, flags, &file, err))
         return false;
     struct open_file *f = mem_alloc(sizeof *f + path.n + 1);
     f->file = file;
@@ -87,46 +91,55 @@ static void disk_close(struct fs *fs, struct fs_file *f)
     mem_free(f);
 }
 
-static bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
+                      struct err *err)
 {
     (void)fs;
-    return goes("read", str_c(opened(f)->path), err) && below()->read(below(), opened(f)->file, at, p, n, got, err);
+    return goes("read", str_c(opened(f)->path), err) &&
+           below()->read(below(), opened(f)->file, at, p, n, got, err);
 }
 
-static bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                       struct err *err)
 {
     (void)fs;
-    return goes("write", str_c(opened(f)->path), err) && below()->write(below(), opened(f)->file, at, p, n, err);
+    return goes("write", str_c(opened(f)->path), err) &&
+           below()->write(below(), opened(f)->file, at, p, n, err);
 }
 
 static bool disk_sync(struct fs *fs, struct fs_file *f, struct err *err)
 {
     (void)fs;
-    return goes("sync", str_c(opened(f)->path), err) && below()->sync(below(), opened(f)->file, err);
+    return goes("sync", str_c(opened(f)->path), err) &&
+           below()->sync(below(), opened(f)->file, err);
 }
 
 static bool disk_truncate(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err)
 {
     (void)fs;
-    return goes("truncate", str_c(opened(f)->path), err) && below()->truncate(below(), opened(f)->file, size, err);
+    return goes("truncate", str_c(opened(f)->path), err) &&
+           below()->truncate(below(), opened(f)->file, size, err);
 }
 
 static bool disk_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
 {
     (void)fs;
-    return goes("size", str_c(opened(f)->path), err) && below()->size(below(), opened(f)->file, size, err);
+    return goes("size", str_c(opened(f)->path), err) &&
+           below()->size(below(), opened(f)->file, size, err);
 }
 
 static bool disk_map(struct fs *fs, struct fs_file *f, struct fs_map *m, struct err *err)
 {
     (void)fs;
-    return goes("map", str_c(opened(f)->path), err) && below()->map(below(), opened(f)->file, m, err);
+    return goes("map", str_c(opened(f)->path), err) &&
+           below()->map(below(), opened(f)->file, m, err);
 }
 
 static bool disk_lock(struct fs *fs, struct fs_file *f, struct err *err)
 {
     (void)fs;
-    return goes("lock", str_c(opened(f)->path), err) && below()->lock(below(), opened(f)->file, err);
+    return goes("lock", str_c(opened(f)->path), err) &&
+           below()->lock(below(), opened(f)->file, err);
 }
 
 static bool disk_stat(struct fs *fs, struct str path, struct fs_stat *st, struct err *err)
@@ -178,10 +191,23 @@ static bool disk_list(struct fs *fs, struct str path, struct buf *out, struct er
 
 struct fs *disk_begin(void)
 {
-    disk = (struct disk){ .fs = { .open = disk_open, .close = disk_close, .read = disk_read, .write = disk_write, .sync = disk_sync,
-                                  .truncate = disk_truncate, .size = disk_size, .map = disk_map, .unmap = below()->unmap,
-                                  .stat = disk_stat, .rename = disk_rename, .remove = disk_remove, .mkdir = disk_mkdir,
-                                  .sync_dir = disk_sync_dir, .link = disk_link, .list = disk_list, .lock = disk_lock } };
+    disk = (struct disk){ .fs = { .open = disk_open,
+                                  .close = disk_close,
+                                  .read = disk_read,
+                                  .write = disk_write,
+                                  .sync = disk_sync,
+                                  .truncate = disk_truncate,
+                                  .size = disk_size,
+                                  .map = disk_map,
+                                  .unmap = below()->unmap,
+                                  .stat = disk_stat,
+                                  .rename = disk_rename,
+                                  .remove = disk_remove,
+                                  .mkdir = disk_mkdir,
+                                  .sync_dir = disk_sync_dir,
+                                  .link = disk_link,
+                                  .list = disk_list,
+                                  .lock = disk_lock } };
     return &disk.fs;
 }
 
@@ -223,9 +249,10 @@ struct memfs *disk_copy(struct memfs *from)
 static void fail_calls(void)
 {
     assert_true(disk.faults_count < ARRAY_LEN(disk.faults));
-    disk.faults[disk.faults_count++] = (struct fault){ scenario_word(1), scenario_word(2), scenario_number("after", 0),
-                                                       scenario_number("times", INT64_MAX),
-                                                       scenario_has("as") ? scenario_code(scenario_option("as")) : ERR_IO };
+    disk.faults[disk.faults_count++] =
+        (struct fault){ scenario_word(1), scenario_word(2), scenario_number("after", 0),
+                        scenario_number("times", INT64_MAX),
+                        scenario_has("as") ? scenario_code(scenario_option("as")) : ERR_IO };
 }
 
 static void heal(void)
@@ -246,10 +273,12 @@ static void files(void)
         struct buf names = { 0 }, out = { 0 };
         struct err err = { 0 };
         struct str name, dir = scenario_word(i);
-        buf_printf(&out, "%.*s:%s", STR_ARG(dir), below()->list(below(), dir, &names, &err) ? "" : " is not there");
+        buf_printf(&out, "%.*s:%s", STR_ARG(dir),
+                   below()->list(below(), dir, &names, &err) ? "" : " is not there");
         for (struct str rest = buf_view(&names); names_next(&rest, &name);) {
             struct fs_stat st;
-            assert_true(below()->stat(below(), PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), &st, &err));
+            assert_true(
+                below()->stat(below(), PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), &st, &err));
             buf_printf(&out, " %.*s%s", STR_ARG(name), st.is_dir ? "/" : "");
             if (!st.is_dir && scenario_has("sizes"))
                 buf_printf(&out, "(%llu)", (unsigned long long)st.size_bytes);
@@ -277,12 +306,14 @@ static void change(void)
     struct buf b = { 0 };
     const struct str hex = scenario_option("to");
     assert_true(memfs_get(store.disk, scenario_word(1), &b));
-    const size_t size = (size_t)scenario_number("size", (int64_t)b.n), at = (size_t)scenario_number("at", 0);
+    const size_t size = (size_t)scenario_number("size", (int64_t)b.n),
+                 at = (size_t)scenario_number("at", 0);
     buf_fill(&b, 0, size > b.n ? size - b.n : 0);
     buf_truncate(&b, size);
     assert_true(at + hex.n / 2 <= b.n && scenario_number("flip", -1) < (int64_t)b.n);
     for (size_t i = 0; i < hex.n; i += 2)
-        b.p[at + i / 2] = (char)(ascii_xdigit_value(hex.p[i]) * 16 + ascii_xdigit_value(hex.p[i + 1]));
+        b.p[at + i / 2] =
+            (char)(ascii_xdigit_value(hex.p[i]) * 16 + ascii_xdigit_value(hex.p[i + 1]));
     if (scenario_has("flip"))
         b.p[scenario_number("flip", 0)] ^= 1;
     memfs_put(store.disk, scenario_word(1), buf_view(&b));
@@ -296,7 +327,8 @@ static void remove_paths(void)
 {
     struct err err = { 0 };
     for (size_t i = 1; scenario_word(i).n; i++)
-        assert_true(fs_exists(below(), scenario_word(i)) && fs_remove_tree(below(), scenario_word(i), &err));
+        assert_true(fs_exists(below(), scenario_word(i)) &&
+                    fs_remove_tree(below(), scenario_word(i), &err));
 }
 
 /* move FROM TO */
@@ -307,6 +339,9 @@ static void move(void)
 }
 
 const struct scenario_verb store_disk_verbs[] = {
-    { "fail", fail_calls }, { "heal", heal },     { "trace", trace },         { "files", files }, { "touch", touch },
-    { "put", put },         { "change", change }, { "remove", remove_paths }, { "move", move },   { 0 },
+    { "fail", fail_calls }, { "heal", heal },
+    { "trace", trace },     { "files", files },
+    { "touch", touch },     { "put", put },
+    { "change", change },   { "remove", remove_paths },
+    { "move", move },       { 0 },
 };

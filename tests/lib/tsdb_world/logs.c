@@ -3,8 +3,17 @@
 
 enum { ITEMS_SHOWN = 12 };
 
-static const char *const record_names[] = { "unknown", "series", "samples", "tombstones", "exemplars", "markers", "metadata", "histograms",
-                                            "float-histograms", "custom-histograms", "custom-float-histograms" };
+static const char *const record_names[] = { "unknown",
+                                            "series",
+                                            "samples",
+                                            "tombstones",
+                                            "exemplars",
+                                            "markers",
+                                            "metadata",
+                                            "histograms",
+                                            "float-histograms",
+                                            "custom-histograms",
+                                            "custom-float-histograms" };
 
 /* ---- showing ---- */
 
@@ -26,7 +35,8 @@ static void write_exemplar(struct buf *out, uint64_t ref, const struct exemplar 
 
 static void write_metadata(struct buf *out, uint64_t ref, const struct series_metadata *m)
 {
-    buf_printf(out, " %llu@%.*s/%.*s/%.*s", (unsigned long long)ref, STR_ARG(series_type_text(m->type)), STR_ARG(m->unit), STR_ARG(m->help));
+    buf_printf(out, " %llu@%.*s/%.*s/%.*s", (unsigned long long)ref,
+               STR_ARG(series_type_text(m->type)), STR_ARG(m->unit), STR_ARG(m->help));
 }
 
 static void write_item(struct buf *out, const struct record *r, size_t i)
@@ -34,19 +44,24 @@ static void write_item(struct buf *out, const struct record *r, size_t i)
     if (r->type == RECORD_SERIES)
         write_series(out, r->series[i].ref, r->series[i].labels);
     else if (r->type == RECORD_SAMPLES)
-        write_sample(out, r->samples[i].ref, (struct raw_sample){ .t = r->samples[i].t, .v = r->samples[i].v });
+        write_sample(out, r->samples[i].ref,
+                     (struct raw_sample){ .t = r->samples[i].t, .v = r->samples[i].v });
     else if (r->type == RECORD_TOMBSTONES)
-        buf_printf(out, " %llu@%s..%s", (unsigned long long)r->tombstones[i].ref, store_time(r->tombstones[i].interval.mint),
+        buf_printf(out, " %llu@%s..%s", (unsigned long long)r->tombstones[i].ref,
+                   store_time(r->tombstones[i].interval.mint),
                    store_time(r->tombstones[i].interval.maxt));
     else if (r->type == RECORD_EXEMPLARS)
         write_exemplar(out, r->exemplars[i].ref, &r->exemplars[i].e);
     else if (r->type == RECORD_MMAP_MARKERS)
-        buf_printf(out, " %llu@%u:%u", (unsigned long long)r->markers[i].ref, (uint32_t)(r->markers[i].chunk_ref >> 32),
-                   (uint32_t)r->markers[i].chunk_ref);
+        buf_printf(out, " %llu@%u:%u", (unsigned long long)r->markers[i].ref,
+                   (uint32_t)(r->markers[i].chunk_ref >> 32), (uint32_t)r->markers[i].chunk_ref);
     else if (r->type == RECORD_METADATA)
         write_metadata(out, r->metadata[i].ref, &r->metadata[i].m);
     else
-        write_sample(out, r->histograms[i].ref, (struct raw_sample){ .t = r->histograms[i].t, .h = r->histograms[i].h, .fh = r->histograms[i].fh });
+        write_sample(out, r->histograms[i].ref,
+                     (struct raw_sample){ .t = r->histograms[i].t,
+                                          .h = r->histograms[i].h,
+                                          .fh = r->histograms[i].fh });
 }
 
 static void write_record(struct buf *out, struct record *r, struct str bytes)
@@ -78,12 +93,15 @@ static void show_log(void)
         return;
     }
     assert_true(wal_reader_open(&r, fs, scenario_word(1), s.v[0], s.v[s.n - 1], 0, &err));
-    for (int64_t skip = scenario_number("skip", 0); (ok = wal_reader_next(&r, &bytes, &got, &err)) && got;) {
+    for (int64_t skip = scenario_number("skip", 0);
+         (ok = wal_reader_next(&r, &bytes, &got, &err)) && got;) {
         if (skip-- > 0)
             continue;
         buf_printf(&out, "%u: ", r.segment);
         if (scenario_has("compression"))
-            buf_c(&out, r.compression == WAL_SNAPPY ? "snappy " : r.compression == WAL_ZSTD ? "zstd " : "plain ");
+            buf_c(&out, r.compression == WAL_SNAPPY ? "snappy "
+                        : r.compression == WAL_ZSTD ? "zstd "
+                                                    : "plain ");
         for (size_t i = 0; scenario_has("hex") && i < bytes.n; i++)
             buf_printf(&out, "%s%02x", i && i % 48 == 0 ? "\n   " : "", (uint8_t)bytes.p[i]);
         if (!scenario_has("hex"))
@@ -106,9 +124,15 @@ static void put_samples(struct buf *b, uint64_t ref, struct str text)
     struct raw_sample s;
     for (struct given_samples g = given_parse(text); given_next(&g, &s);) {
         if (b->n == 0)
-            record_samples_begin(b, g.kind == 'e' ? RECORD_EXEMPLARS : s.h ? RECORD_HISTOGRAMS : s.fh ? RECORD_FLOAT_HISTOGRAMS : RECORD_SAMPLES, 0, 0);
+            record_samples_begin(b,
+                                 g.kind == 'e' ? RECORD_EXEMPLARS
+                                 : s.h         ? RECORD_HISTOGRAMS
+                                 : s.fh        ? RECORD_FLOAT_HISTOGRAMS
+                                               : RECORD_SAMPLES,
+                                 0, 0);
         if (g.kind == 'e')
-            record_exemplar_item(b, 0, 0, ref, &(struct exemplar){ { &id, 1 }, f64_from_bits(s.v), s.t, true });
+            record_exemplar_item(b, 0, 0, ref,
+                                 &(struct exemplar){ { &id, 1 }, f64_from_bits(s.v), s.t, true });
         else if (s.h || s.fh)
             record_histogram_item(b, 0, 0, ref, s.t, s.h, s.fh);
         else
@@ -125,7 +149,9 @@ static void put_item(struct buf *b, enum record_type type, struct str item)
         record_series_item(b, ref, scenario_labels(item));
     } else if (type == RECORD_TOMBSTONES) {
         const struct str mint = store_cut(&item, "..");
-        record_tombstone_item(b, ref, (struct interval){ mint.n ? store_int(mint) : INT64_MIN, item.n ? store_int(item) : INT64_MAX });
+        record_tombstone_item(b, ref,
+                              (struct interval){ mint.n ? store_int(mint) : INT64_MIN,
+                                                 item.n ? store_int(item) : INT64_MAX });
     } else if (type == RECORD_MMAP_MARKERS) {
         const uint64_t file = (uint64_t)store_int(store_cut(&item, ":"));
         record_marker_item(b, ref, file << 32 | (uint64_t)store_int(item));
@@ -145,7 +171,8 @@ static void put_record(struct buf *b, struct str line)
     while (line.n) {
         const struct str item = store_cut(&line, " ");
         for (size_t i = 0; type == 0 && i < item.n; i += 2)
-            buf_byte(b, (char)(ascii_xdigit_value(item.p[i]) * 16 + ascii_xdigit_value(item.p[i + 1])));
+            buf_byte(
+                b, (char)(ascii_xdigit_value(item.p[i]) * 16 + ascii_xdigit_value(item.p[i + 1])));
         if (type)
             put_item(b, (enum record_type)type, item);
     }
@@ -156,7 +183,8 @@ static void make_segment(void)
 {
     struct wal w;
     struct err err = { 0 };
-    assert_true(fs_mkdir_all(memfs_fs(store.disk), scenario_word(1), &err) && wal_open(&w, memfs_fs(store.disk), scenario_word(1), NULL, &err));
+    assert_true(fs_mkdir_all(memfs_fs(store.disk), scenario_word(1), &err) &&
+                wal_open(&w, memfs_fs(store.disk), scenario_word(1), NULL, &err));
     for (struct str rest = scenario_more(); rest.n;) {
         struct buf b = { 0 };
         put_record(&b, store_cut(&rest, "\n"));
@@ -189,13 +217,16 @@ static void make_chunks(void)
     struct err err = { 0 };
     struct raw_sample s;
     bool late = false;
-    assert_true(fs_mkdir_all(memfs_fs(store.disk), STR("d"), &err) && mapper_open(&mapper, memfs_fs(store.disk), STR("d/chunks_head"), false, &err));
+    assert_true(fs_mkdir_all(memfs_fs(store.disk), STR("d"), &err) &&
+                mapper_open(&mapper, memfs_fs(store.disk), STR("d/chunks_head"), false, &err));
     for (size_t i = 1; scenario_word(i).n; late = str_eq(scenario_word(i++), STR("late"))) {
         struct str word = scenario_word(i);
         struct raw_samples samples = { 0 };
         if (!given_is_sample(word))
             continue;
-        struct made_chunk m = { &mapper, { .series_ref = (uint64_t)store_int(store_cut(&word, "@")), .out_of_order = late } };
+        struct made_chunk m = { &mapper,
+                                { .series_ref = (uint64_t)store_int(store_cut(&word, "@")),
+                                  .out_of_order = late } };
         for (struct given_samples g = given_parse(word); given_next(&g, &s);)
             raw_samples_push(&samples, &s);
         assert_true(raw_encode(&samples, (struct raw_limits){ 0 }, map_chunk, &m, &err));
@@ -242,7 +273,8 @@ static void open_tail(void)
 {
     struct tail **t = &tails[store_user(scenario_word(1))];
     struct err err = { 0 };
-    const struct tail_place from = scenario_word(2).n ? place_of(scenario_word(2)) : (struct tail_place){ 0 };
+    const struct tail_place from =
+        scenario_word(2).n ? place_of(scenario_word(2)) : (struct tail_place){ 0 };
     if (*t)
         tail_close(*t);
     if (!tsdb_tail_open(store.db, scenario_word(2).n ? &from : NULL, t, &err))
@@ -265,7 +297,8 @@ static void write_batch(struct buf *out, const struct tail_batch *b)
         write_series(out, b->series[i].ref, b->series[i].labels);
     for (const struct tail_sample *s = b->samples; s && s < b->samples + b->samples_count; s++)
         write_sample(out, s->ref, (struct raw_sample){ .t = s->t, .v = f64_bits(s->v) });
-    for (const struct tail_histogram *h = b->histograms; h && h < b->histograms + b->histograms_count; h++)
+    for (const struct tail_histogram *h = b->histograms;
+         h && h < b->histograms + b->histograms_count; h++)
         write_sample(out, h->ref, (struct raw_sample){ .t = h->t, .h = h->h, .fh = h->fh });
     for (size_t i = 0; i < b->exemplars_count; i++)
         write_exemplar(out, b->exemplars[i].ref, &b->exemplars[i].e);
@@ -282,7 +315,8 @@ static void follow(void)
     struct buf out = { 0 };
     struct tail_batch b;
     bool got = true, ok = true;
-    for (int64_t left = scenario_word(2).n ? store_int(scenario_word(2)) : 100; left-- && (ok = tail_next(t, &b, &got, &err)) && got;)
+    for (int64_t left = scenario_word(2).n ? store_int(scenario_word(2)) : 100;
+         left-- && (ok = tail_next(t, &b, &got, &err)) && got;)
         if (!scenario_has("quietly"))
             write_batch(&out, &b);
     if (!ok) {
@@ -290,7 +324,8 @@ static void follow(void)
     } else if (got) {
         buf_printf(&out, "%llu bytes behind", (unsigned long long)tail_behind_bytes(t));
     } else {
-        assert_true(err.code == ERR_NONE && tail_behind_bytes(t) == 0 && tail_place_cmp(b.next, tsdb_tail_end(store.db)) == 0);
+        assert_true(err.code == ERR_NONE && tail_behind_bytes(t) == 0 &&
+                    tail_place_cmp(b.next, tsdb_tail_end(store.db)) == 0);
         buf_c(&out, "the end is at ");
         write_place(&out, b.next);
     }
@@ -316,6 +351,12 @@ static void next_segment(void)
 }
 
 const struct scenario_verb store_log_verbs[] = {
-    { "log", show_log },  { "make-segment", make_segment }, { "make-chunks", make_chunks },   { "tail", open_tail },
-    { "follow", follow }, { "need", need },                 { "next-segment", next_segment }, { 0 },
+    { "log", show_log },
+    { "make-segment", make_segment },
+    { "make-chunks", make_chunks },
+    { "tail", open_tail },
+    { "follow", follow },
+    { "need", need },
+    { "next-segment", next_segment },
+    { 0 },
 };

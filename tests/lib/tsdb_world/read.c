@@ -16,7 +16,8 @@ static struct querier *new_querier(struct storage *st, struct arena *a, int64_t 
 static void open_querier(void)
 {
     queriers[store_user(scenario_word(1))] =
-        new_querier(tsdb_storage(store.db), scenario_arena(), scenario_number("from", INT64_MIN), scenario_number("to", INT64_MAX));
+        new_querier(tsdb_storage(store.db), scenario_arena(), scenario_number("from", INT64_MIN),
+                    scenario_number("to", INT64_MAX));
 }
 
 static void close_querier(void)
@@ -34,11 +35,13 @@ static struct querier *with_room(struct querier *q, size_t bytes)
 /* --head: of the head alone, which merging does not put in order. --room=BYTES: the same, with so much memory. */
 static struct querier *enter(void)
 {
-    const int64_t mint = scenario_number("from", INT64_MIN), maxt = scenario_number("to", INT64_MAX);
+    const int64_t mint = scenario_number("from", INT64_MIN),
+                  maxt = scenario_number("to", INT64_MAX);
     if (scenario_has("in"))
         return queriers[store_user(scenario_option("in"))];
     if (scenario_has("room"))
-        return with_room(head_querier(&store.db->head, scenario_arena(), mint, maxt), (size_t)scenario_number("room", 0));
+        return with_room(head_querier(&store.db->head, scenario_arena(), mint, maxt),
+                         (size_t)scenario_number("room", 0));
     if (scenario_has("head"))
         return head_querier(&store.db->head, scenario_arena(), mint, maxt);
     return new_querier(tsdb_storage(store.db), scenario_arena(), mint, maxt);
@@ -65,7 +68,8 @@ struct asked {
 };
 
 /* Behind a float and a histogram of another series, which have to stay as they are. */
-static bool write_samples(struct buf *out, struct series *s, int64_t mint, int64_t maxt, struct err *err)
+static bool write_samples(struct buf *out, struct series *s, int64_t mint, int64_t maxt,
+                          struct err *err)
 {
     struct columns c = { 0 };
     columns_push(&c, INT64_MAX, 1);
@@ -73,17 +77,25 @@ static bool write_samples(struct buf *out, struct series *s, int64_t mint, int64
     bool ok = series_read(s, mint, maxt, &c, err);
     assert_true(c.n && c.hn && c.t[0] == INT64_MAX && c.ht[0] == INT64_MAX);
     if (ok)
-        given_write_columns(out, &(struct columns){ .t = c.t + 1, .v = c.v + 1, .n = c.n - 1, .ht = c.ht + 1, .h = c.h + 1, .hn = c.hn - 1 });
+        given_write_columns(out, &(struct columns){ .t = c.t + 1,
+                                                    .v = c.v + 1,
+                                                    .n = c.n - 1,
+                                                    .ht = c.ht + 1,
+                                                    .h = c.h + 1,
+                                                    .hn = c.hn - 1 });
     columns_deinit(&c);
     return ok;
 }
 
 static bool write_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
 {
-    static const char *const kinds[] = { [CHUNK_XOR] = "", [CHUNK_HISTOGRAM] = "h", [CHUNK_FLOAT_HISTOGRAM] = "f" };
+    static const char *const kinds[] = {
+        [CHUNK_XOR] = "", [CHUNK_HISTOGRAM] = "h", [CHUNK_FLOAT_HISTOGRAM] = "f"
+    };
     struct columns decoded = { 0 };
     assert_true(chunk_decode(c->encoding, c->bytes, c->mint, c->maxt, &decoded, err));
-    buf_printf(arg, " [%lld,%lld]%zu%s", (long long)c->mint, (long long)c->maxt, decoded.n + decoded.hn, kinds[c->encoding]);
+    buf_printf(arg, " [%lld,%lld]%zu%s", (long long)c->mint, (long long)c->maxt,
+               decoded.n + decoded.hn, kinds[c->encoding]);
     if (c->encoding != CHUNK_XOR)
         buf_byte(arg, "?=!g"[(uint8_t)c->bytes.p[2] >> 6]);
     if (scenario_has("bytes"))
@@ -92,7 +104,8 @@ static bool write_chunk(void *arg, const struct encoded_chunk *c, struct err *er
     return c->mint != scenario_number("refuse", INT64_MIN) || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static bool write_chunks(struct buf *out, struct series *s, int64_t mint, int64_t maxt, struct err *err)
+static bool write_chunks(struct buf *out, struct series *s, int64_t mint, int64_t maxt,
+                         struct err *err)
 {
     return series_chunks(s, mint, maxt, write_chunk, out, err);
 }
@@ -114,15 +127,21 @@ void store_write_series(struct buf *out, struct storage *st)
 {
     struct err err = { 0 };
     struct querier *q = new_querier(st, scenario_arena(), INT64_MIN, INT64_MAX);
-    assert_true(write_set(out, q, &(struct asked){ store_matchers(STR_EMPTY), NULL, INT64_MIN, INT64_MAX, write_samples }, &err));
+    assert_true(write_set(
+        out, q,
+        &(struct asked){ store_matchers(STR_EMPTY), NULL, INT64_MIN, INT64_MAX, write_samples },
+        &err));
     querier_close(q);
 }
 
 /* [--newest --unsorted --limit=N --range=MS --step=MS] */
 static const struct select_hints *hints_of(struct select_hints *h)
 {
-    *h = (struct select_hints){ .newest = scenario_has("newest"), .unsorted = scenario_has("unsorted"), .limit = (size_t)scenario_number("limit", 0),
-                                .range_ms = scenario_number("range", 0), .step_ms = scenario_number("step", 0) };
+    *h = (struct select_hints){ .newest = scenario_has("newest"),
+                                .unsorted = scenario_has("unsorted"),
+                                .limit = (size_t)scenario_number("limit", 0),
+                                .range_ms = scenario_number("range", 0),
+                                .step_ms = scenario_number("step", 0) };
     return h->newest || h->unsorted || h->limit || h->range_ms ? h : NULL;
 }
 
@@ -135,7 +154,8 @@ static void read_series(void)
     struct buf out = { 0 };
     struct select_hints hints;
     const bool narrows = scenario_has("in");
-    const struct asked a = { store_matchers(scenario_word(1)), hints_of(&hints), narrows ? scenario_number("from", INT64_MIN) : INT64_MIN,
+    const struct asked a = { store_matchers(scenario_word(1)), hints_of(&hints),
+                             narrows ? scenario_number("from", INT64_MIN) : INT64_MIN,
                              narrows ? scenario_number("to", INT64_MAX) : INT64_MAX,
                              str_eq(scenario_word(0), STR("read")) ? write_samples : write_chunks };
     leave(q, write_set(&out, q, &a, &err), &err, &out);
@@ -173,7 +193,8 @@ static void recent(void)
     for (uint32_t slot = 0; h->recents.segments[0] && slot < head_slots(h); slot++) {
         const struct recent *r = h->recents.segments[0][slot];
         if (r)
-            scenario_say("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n, r->capacity);
+            scenario_say("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n,
+                         r->capacity);
     }
     scenario_say("%zu selections of %zu series", h->selections.by_text.count, h->selections.ids);
 }
@@ -192,7 +213,8 @@ static void list_labels(void)
     const struct matchers ms = store_matchers(text);
     const size_t limit = (size_t)scenario_number("limit", 0);
     bool ok = of_names ? querier_label_names(q, text.n ? &ms : NULL, limit, &got, &err)
-                       : querier_label_values(q, scenario_word(1), text.n ? &ms : NULL, limit, &got, &err);
+                       : querier_label_values(q, scenario_word(1), text.n ? &ms : NULL, limit, &got,
+                                              &err);
     for (size_t i = 0; ok && i < got.n; i++)
         buf_printf(&out, "%s%.*s", i ? " " : "", STR_ARG(got.v[i]));
     leave(q, ok, &err, &out);
@@ -214,7 +236,8 @@ static void exemplars(void)
         buf_c(&out, scenario_show(v[i].labels));
         for (const struct exemplar *e = v[i].v; e < v[i].v + v[i].n; e++) {
             assert_true(e->has_t);
-            buf_printf(&out, " %lld=%g(%.*s)", (long long)e->t, e->value, STR_ARG(str_sub(labels_get(e->labels, STR("id")), 0, 8)));
+            buf_printf(&out, " %lld=%g(%.*s)", (long long)e->t, e->value,
+                       STR_ARG(str_sub(labels_get(e->labels, STR("id")), 0, 8)));
         }
         buf_byte(&out, '\n');
     }
@@ -229,13 +252,21 @@ static void metadata(void)
     struct series_metadata m;
     for (size_t i = 1; scenario_word(i).n; i++)
         if (querier_metadata(q, scenario_labels(scenario_word(i)), &m))
-            buf_printf(&out, "%.*s: %.*s '%.*s' '%.*s'\n", STR_ARG(scenario_word(i)), STR_ARG(series_type_text(m.type)), STR_ARG(m.unit),
-                       STR_ARG(m.help));
+            buf_printf(&out, "%.*s: %.*s '%.*s' '%.*s'\n", STR_ARG(scenario_word(i)),
+                       STR_ARG(series_type_text(m.type)), STR_ARG(m.unit), STR_ARG(m.help));
     leave(q, true, NULL, &out);
 }
 
 const struct scenario_verb store_read_verbs[] = {
-    { "querier", open_querier }, { "done", close_querier }, { "read", read_series },  { "chunks", read_series },
-    { "count", count_series },   { "recent", recent },      { "names", list_labels }, { "values", list_labels },
-    { "exemplars", exemplars },  { "metadata", metadata },  { 0 },
+    { "querier", open_querier },
+    { "done", close_querier },
+    { "read", read_series },
+    { "chunks", read_series },
+    { "count", count_series },
+    { "recent", recent },
+    { "names", list_labels },
+    { "values", list_labels },
+    { "exemplars", exemplars },
+    { "metadata", metadata },
+    { 0 },
 };

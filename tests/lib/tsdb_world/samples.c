@@ -22,7 +22,9 @@ bool given_is_sample(struct str word)
 struct given_samples given_parse(struct str word)
 {
     struct str times = store_cut(&word, "="), range = store_cut(&times, "/");
-    struct given_samples g = { .t = store_int(store_cut(&range, "..")), .step = times.n ? store_int(times) : 1, .value = word };
+    struct given_samples g = { .t = store_int(store_cut(&range, "..")),
+                               .step = times.n ? store_int(times) : 1,
+                               .value = word };
     g.last = range.n ? store_int(range) : g.t;
     if (word.n && strchr("nhfcdgwe", word.p[0])) {
         g.kind = word.p[0];
@@ -41,9 +43,12 @@ static struct int_histogram *histogram_of(char kind, double sum)
         return h;
     const size_t n = kind == 'w' ? WIDE_BUCKETS : 1;
     h->hint = kind == 'g' ? RESET_GAUGE : RESET_UNKNOWN;
-    h->positive = (struct int_side){ kind == 'w' ? &wide : &narrow, 1, arena_alloc_array(scenario_arena(), n, sizeof(int64_t)), n };
+    h->positive = (struct int_side){ kind == 'w' ? &wide : &narrow, 1,
+                                     arena_alloc_array(scenario_arena(), n, sizeof(int64_t)), n };
     for (int64_t i = 0, before = 0; i < (int64_t)n; i++) {
-        const int64_t count = kind == 'w' ? (int64_t)sum * 1000 + (int64_t)(mixed((int64_t)sum * 64 + i) % 997) : (int64_t)sum;
+        const int64_t count =
+            kind == 'w' ? (int64_t)sum * 1000 + (int64_t)(mixed((int64_t)sum * 64 + i) % 997)
+                        : (int64_t)sum;
         h->positive.deltas[i] = count - before;
         h->count += (uint64_t)count;
         before = count;
@@ -97,7 +102,10 @@ static const char *value_of(const struct raw_sample *s, bool was_read)
         float_histogram_from_int(scenario_arena(), s->h, &converted);
     buf_byte(&b, '=');
     if (h) {
-        const char *kinds = h->hint == RESET_GAUGE ? "gg" : h->positive.buckets_count > 1 ? "ww" : h->custom_values_count ? "cd" : "hf";
+        const char *kinds = h->hint == RESET_GAUGE          ? "gg"
+                            : h->positive.buckets_count > 1 ? "ww"
+                            : h->custom_values_count        ? "cd"
+                                                            : "hf";
         buf_byte(&b, kinds[s->fh && !was_read]);
     }
     write_number(&b, s->t, h ? h->sum : f64_from_bits(s->v));
@@ -124,12 +132,14 @@ static void write_runs(struct buf *out, const struct shown *v, size_t n)
 {
     for (size_t i = 0, end; i < n; i = end) {
         end = i + 1;
-        while (end < n && strcmp(v[end].value, v[i].value) == 0 && v[end].t - v[end - 1].t == v[i + 1].t - v[i].t)
+        while (end < n && strcmp(v[end].value, v[i].value) == 0 &&
+               v[end].t - v[end - 1].t == v[i + 1].t - v[i].t)
             end++;
         end = end - i < 4 ? i + 1 : end;
         buf_printf(out, " %lld", (long long)v[i].t);
         if (end > i + 1)
-            buf_printf(out, "..%lld/%lld", (long long)v[end - 1].t, (long long)(v[i + 1].t - v[i].t));
+            buf_printf(out, "..%lld/%lld", (long long)v[end - 1].t,
+                       (long long)(v[i + 1].t - v[i].t));
         buf_c(out, v[i].value);
     }
 }
@@ -139,8 +149,9 @@ void given_write_columns(struct buf *out, const struct columns *c)
     struct shown *v = mem_alloc_array(c->n + c->hn, sizeof *v);
     for (size_t f = 0, h = 0, i = 0; i < c->n + c->hn; i++) {
         const bool is_float = f < c->n && (h == c->hn || c->t[f] <= c->ht[h]);
-        const struct raw_sample s = is_float ? (struct raw_sample){ .t = c->t[f], .v = f64_bits(c->v[f]) }
-                                             : (struct raw_sample){ .t = c->ht[h], .fh = c->h[h] };
+        const struct raw_sample s =
+            is_float ? (struct raw_sample){ .t = c->t[f], .v = f64_bits(c->v[f]) }
+                     : (struct raw_sample){ .t = c->ht[h], .fh = c->h[h] };
         v[i] = (struct shown){ s.t, value_of(&s, true) };
         *(is_float ? &f : &h) += 1;
     }

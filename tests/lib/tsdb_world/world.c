@@ -47,12 +47,16 @@ struct matchers store_matchers(struct str text)
 {
     struct matchers ms = { arena_alloc_array(scenario_arena(), text.n + 1, sizeof *ms.v), 0 };
     if (text.n == 0)
-        ms.v[ms.n++] = (struct matcher){ .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
+        ms.v[ms.n++] =
+            (struct matcher){ .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
     while (text.n) {
         struct str value = store_cut(&text, ",");
         const bool negates = str_contains(value, STR("!="));
-        const struct str name = str_contains(value, STR("=")) ? store_cut(&value, negates ? "!=" : "=") : STR("__name__");
-        ms.v[ms.n++] = (struct matcher){ .op = negates ? MATCH_NE : MATCH_EQ, .name = name, .value = value };
+        const struct str name = str_contains(value, STR("="))
+                                    ? store_cut(&value, negates ? "!=" : "=")
+                                    : STR("__name__");
+        ms.v[ms.n++] =
+            (struct matcher){ .op = negates ? MATCH_NE : MATCH_EQ, .name = name, .value = value };
     }
     return ms;
 }
@@ -66,14 +70,17 @@ void store_say(struct buf *b)
 
 const char *store_time(int64_t t)
 {
-    return t == INT64_MIN ? "min" : t == INT64_MAX ? "max" : arena_printf(scenario_arena(), "%lld", (long long)t).p;
+    return t == INT64_MIN   ? "min"
+           : t == INT64_MAX ? "max"
+                            : arena_printf(scenario_arena(), "%lld", (long long)t).p;
 }
 
 void store_write_counts(struct buf *out, const char *title, const struct storage_count *v, size_t n)
 {
     buf_printf(out, "%s:", title);
     for (size_t i = 0; i < n; i++)
-        buf_printf(out, "%s %.*s %llu", i ? "," : "", STR_ARG(v[i].name), (unsigned long long)v[i].value);
+        buf_printf(out, "%s %.*s %llu", i ? "," : "", STR_ARG(v[i].name),
+                   (unsigned long long)v[i].value);
     buf_byte(out, '\n');
 }
 
@@ -87,7 +94,8 @@ static void take_log(struct buf *out, bool with_info)
         store_cut(&rest, " msg=");
         rest = store_cut(&rest, " duration_seconds=");
         if (out && (with_info || !str_ends(level, STR("INFO"))))
-            buf_printf(out, "%.*s %.*s\n", STR_ARG(str_from(level, strlen("level="))), STR_ARG(rest));
+            buf_printf(out, "%.*s %.*s\n", STR_ARG(str_from(level, strlen("level="))),
+                       STR_ARG(rest));
     }
     assert_int_equal(ftruncate(fileno(w.log), 0), 0);
     rewind(w.log);
@@ -103,7 +111,9 @@ static bool is_held(void *arg, const struct ulid *u, int level, enum tsdb_end ho
 
 static void take_options(struct tsdb_options *o)
 {
-    static const struct str compressions[] = { [TSDB_SNAPPY] = STR_INIT("snappy"), [TSDB_PLAIN] = STR_INIT("plain"), [TSDB_ZSTD] = STR_INIT("zstd") };
+    static const struct str compressions[] = { [TSDB_SNAPPY] = STR_INIT("snappy"),
+                                               [TSDB_PLAIN] = STR_INIT("plain"),
+                                               [TSDB_ZSTD] = STR_INIT("zstd") };
     o->dir = scenario_has("dir") ? scenario_option("dir") : o->dir;
     o->block_ms = scenario_number("block", o->block_ms);
     o->block_max_ms = scenario_number("block-max", o->block_max_ms);
@@ -122,7 +132,8 @@ static void take_options(struct tsdb_options *o)
     o->read_only = scenario_has("read-only");
     o->replay = scenario_has("progress") ? &w.opening : NULL;
     if (scenario_has("compression"))
-        o->compression = (enum tsdb_compression)str_index(compressions, ARRAY_LEN(compressions), scenario_option("compression"));
+        o->compression = (enum tsdb_compression)str_index(compressions, ARRAY_LEN(compressions),
+                                                          scenario_option("compression"));
 }
 
 static wall_ms now(void)
@@ -179,13 +190,20 @@ static void restart(void)
     if (!start(&err))
         scenario_say_err(&err);
     if (store.o.replay)
-        scenario_say("at segment %u of %u to %u", w.opening.current, w.opening.first, w.opening.last);
+        scenario_say("at segment %u of %u to %u", w.opening.current, w.opening.first,
+                     w.opening.last);
 }
 
 static void open_store(void)
 {
-    store.o = (struct tsdb_options){ .fs = store.o.fs, .dir = STR("d"), .block_ms = 1000, .block_max_ms = 1000, .no_lock = true,
-                                     .compression = TSDB_PLAIN, .is_held = is_held, .seed = 7 };
+    store.o = (struct tsdb_options){ .fs = store.o.fs,
+                                     .dir = STR("d"),
+                                     .block_ms = 1000,
+                                     .block_max_ms = 1000,
+                                     .no_lock = true,
+                                     .compression = TSDB_PLAIN,
+                                     .is_held = is_held,
+                                     .seed = 7 };
     restart();
 }
 
@@ -202,7 +220,8 @@ static void open_second(void)
 static void reconfigure(void)
 {
     take_options(&store.o);
-    tsdb_reconfigure(store.db, store.o.out_of_order_ms, store.o.retention_ms, store.o.retention_bytes, store.o.exemplars_max);
+    tsdb_reconfigure(store.db, store.o.out_of_order_ms, store.o.retention_ms,
+                     store.o.retention_bytes, store.o.exemplars_max);
 }
 
 /* hold merged|dropped [BLOCKS] */
@@ -232,7 +251,8 @@ static bool delete_series(struct err *err)
     size_t n = 0;
     for (; scenario_word(work_at + 1 + n).n; n++)
         sets[n] = store_matchers(scenario_word(work_at + 1 + n));
-    return storage_delete(tsdb_storage(store.db), sets, n, scenario_number("from", INT64_MIN), scenario_number("to", INT64_MAX), err);
+    return storage_delete(tsdb_storage(store.db), sets, n, scenario_number("from", INT64_MIN),
+                          scenario_number("to", INT64_MAX), err);
 }
 
 static bool clean(struct err *err)
@@ -245,7 +265,8 @@ static bool snapshot(struct err *err)
 {
     struct buf name = { 0 };
     buf_c(&name, "name ");
-    bool ok = storage_snapshot(tsdb_storage(store.db), INT64_C(1700000000999), scenario_has("skip-head"), &name, err);
+    bool ok = storage_snapshot(tsdb_storage(store.db), INT64_C(1700000000999),
+                               scenario_has("skip-head"), &name, err);
     assert_int_equal(name.n, strlen(ok ? "name 20231114T221320Z-0123456789abcdef" : "name "));
     if (ok) {
         assert_true(str_starts(buf_view(&name), STR("name 20231114T221320Z-")));
@@ -265,8 +286,9 @@ static bool work(struct err *err)
     static const struct {
         const char *name;
         bool (*run)(struct err *err);
-    } kinds[] = { { "maintain", maintain }, { "delete", delete_series }, { "clean", clean }, { "snapshot", snapshot },
-                  { "catch-up", catch_up }, { "open", start },           { "close", stop } };
+    } kinds[] = { { "maintain", maintain }, { "delete", delete_series }, { "clean", clean },
+                  { "snapshot", snapshot }, { "catch-up", catch_up },    { "open", start },
+                  { "close", stop } };
     size_t i = 0;
     while (!str_eq(str_c(kinds[i].name), scenario_word(work_at)))
         i++;
@@ -343,11 +365,13 @@ static void failing(void)
     store.starts++;
     try_work(origin, &all, &wanted);
     for (size_t i = 0; i < all.n; i++) {
-        if ((scenario_has("only") && !is_named_in(all.v[i], "only")) || is_named_in(all.v[i], "except"))
+        if ((scenario_has("only") && !is_named_in(all.v[i], "only")) ||
+            is_named_in(all.v[i], "except"))
             continue;
         struct str told = try_work(origin, &(struct disk_calls){ .failing = i }, &data);
         if (!str_eq(data, wanted))
-            told = arena_printf(scenario_arena(), "%.*sthe next start has other samples", STR_ARG(told));
+            told = arena_printf(scenario_arena(), "%.*sthe next start has other samples",
+                                STR_ARG(told));
         if (!str_eq(told, before))
             say_group(&group, before);
         buf_printf(&group, "%s%.*s", group.n ? ", " : "", STR_ARG(all.v[i]));
@@ -369,7 +393,8 @@ static void head(void)
     if (h->min_valid > INT64_MIN + 1)
         buf_printf(&out, ", valid from %s", store_time(h->min_valid));
     if (h->ooo_maxt != TIME_NONE_MAX)
-        buf_printf(&out, ", late ones from %s to %s", store_time(h->ooo_mint), store_time(h->ooo_maxt));
+        buf_printf(&out, ", late ones from %s to %s", store_time(h->ooo_mint),
+                   store_time(h->ooo_maxt));
     if (tsdb_vacant_bytes(store.db))
         buf_printf(&out, ", %llu bytes vacant", (unsigned long long)tsdb_vacant_bytes(store.db));
     if (h->free_count)
@@ -388,8 +413,8 @@ static void kept(void)
         commits += (size_t)(head_at(h, slot)->commit[0] != 0) + (head_at(h, slot)->commit[1] != 0);
     for (size_t i = 0; i < STRIPES; i++)
         pushed_out += h->stripes[i].old_count;
-    scenario_say("%zu commits in series and %zu beside them, %zu dropped files, %zu references", commits, pushed_out, h->mapper.dropped_count,
-                 (size_t)h->kept_refs.count);
+    scenario_say("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
+                 commits, pushed_out, h->mapper.dropped_count, (size_t)h->kept_refs.count);
 }
 
 static void blocks(void)
@@ -400,11 +425,14 @@ static void blocks(void)
         struct err err = { 0 };
         struct buf out = { 0 };
         assert_true(block_meta_decode(metas.v[i], &m, &err));
-        buf_printf(&out, "%s [%lld,%lld) level %d: %llu series, %llu chunks, %llu samples", m.ulid.text, (long long)m.mint, (long long)m.maxt,
-                   m.level, (unsigned long long)m.stats.series, (unsigned long long)m.stats.chunks, (unsigned long long)m.stats.samples);
+        buf_printf(&out, "%s [%lld,%lld) level %d: %llu series, %llu chunks, %llu samples",
+                   m.ulid.text, (long long)m.mint, (long long)m.maxt, m.level,
+                   (unsigned long long)m.stats.series, (unsigned long long)m.stats.chunks,
+                   (unsigned long long)m.stats.samples);
         if (m.stats.tombstones)
             buf_printf(&out, ", %llu tombstones", (unsigned long long)m.stats.tombstones);
-        buf_printf(&out, "%s%s%s", m.from_out_of_order ? ", late" : "", m.failed ? ", failed" : "", m.deletable ? ", deletable" : "");
+        buf_printf(&out, "%s%s%s", m.from_out_of_order ? ", late" : "", m.failed ? ", failed" : "",
+                   m.deletable ? ", deletable" : "");
         for (size_t k = 0; k < m.parents_count; k++)
             buf_printf(&out, "%s %s", k ? "" : ", of", m.parents[k].ulid.text);
         block_meta_deinit(&m);
@@ -418,8 +446,10 @@ static void holes(void)
     struct buf out = { 0 };
     size_t n;
     int64_t t;
-    const struct tsdb_hole *v = tsdb_holes(store.db, store_int(scenario_word(1)), scenario_arena(), &n);
-    buf_printf(&out, "starts at %s; holes", storage_start_time(tsdb_storage(store.db), &t) ? store_time(t) : "no time");
+    const struct tsdb_hole *v =
+        tsdb_holes(store.db, store_int(scenario_word(1)), scenario_arena(), &n);
+    buf_printf(&out, "starts at %s; holes",
+               storage_start_time(tsdb_storage(store.db), &t) ? store_time(t) : "no time");
     for (size_t i = 0; i < n; i++)
         buf_printf(&out, " [%s,%s]", store_time(v[i].mint), store_time(v[i].maxt));
     store_say(&out);
@@ -431,8 +461,10 @@ static void status(void)
     struct storage_status s;
     struct buf out = { 0 };
     memset(&s, 0xff, sizeof s);
-    storage_status(tsdb_storage(store.db), (size_t)store_int(scenario_word(1)), scenario_arena(), &s);
-    buf_printf(&out, "%llu series, %llu pairs, %llu chunks, from %s to %s\n", (unsigned long long)s.series, (unsigned long long)s.label_pairs,
+    storage_status(tsdb_storage(store.db), (size_t)store_int(scenario_word(1)), scenario_arena(),
+                   &s);
+    buf_printf(&out, "%llu series, %llu pairs, %llu chunks, from %s to %s\n",
+               (unsigned long long)s.series, (unsigned long long)s.label_pairs,
                (unsigned long long)s.chunks, store_time(s.mint), store_time(s.maxt));
     store_write_counts(&out, "series by metric", s.series_by_metric, s.series_by_metric_count);
     store_write_counts(&out, "values by label", s.values_by_label, s.values_by_label_count);
@@ -445,7 +477,10 @@ static void write_metric(void *arg, const struct metric_sample *m)
 {
     struct buf *out = arg;
     const char *name = strstr(m->desc->name, "tsdb_") + strlen("tsdb_");
-    double v = m->histogram ? 0 : strstr(name, "duration") ? m->value > 0 : m->value, *told = &w.told[w.told_at++];
+    double v = m->histogram               ? 0
+               : strstr(name, "duration") ? m->value > 0
+                                          : m->value,
+           *told = &w.told[w.told_at++];
     bool chosen = scenario_word(1).n == 0;
     for (size_t i = 0; m->histogram && i < ARRAY_LEN(m->histogram->buckets); i++)
         v += (double)m->histogram->buckets[i];
@@ -474,18 +509,24 @@ static void metrics(void)
 }
 
 static const struct scenario_verb store_verbs[] = {
-    { "open", open_store },  { "open-second", open_second }, { "restart", restart }, { "close", close_store },
-    { "kill", kill_store },  { "reconfigure", reconfigure }, { "hold", hold },       { "maintain", do_work },
-    { "delete", do_work },   { "clean", do_work },           { "snapshot", do_work }, { "catch-up", do_work },
-    { "failing", failing },  { "head", head },               { "blocks", blocks },   { "holes", holes },
-    { "status", status },    { "metrics", metrics },         { "kept", kept },        { 0 },
+    { "open", open_store },  { "open-second", open_second },
+    { "restart", restart },  { "close", close_store },
+    { "kill", kill_store },  { "reconfigure", reconfigure },
+    { "hold", hold },        { "maintain", do_work },
+    { "delete", do_work },   { "clean", do_work },
+    { "snapshot", do_work }, { "catch-up", do_work },
+    { "failing", failing },  { "head", head },
+    { "blocks", blocks },    { "holes", holes },
+    { "status", status },    { "metrics", metrics },
+    { "kept", kept },        { 0 },
 };
 
 /* ---- after each step ---- */
 
 static size_t in_pool(size_t bytes)
 {
-    static const size_t sizes[] = { 0, 16, 32, 48, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536 };
+    static const size_t sizes[] = { 0,   16,  32,  48,  64,  80,  96,  112, 128,  160,  192, 224,
+                                    256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536 };
     for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
         if (sizes[i] >= bytes)
             return sizes[i];
@@ -514,7 +555,8 @@ static void check_memory(struct head *h)
         struct recent *const *recents = h->recents.segments[slot / SERIES_PER_SEGMENT];
         const struct recent *r = recents ? recents[slot % SERIES_PER_SEGMENT] : NULL;
         const size_t bytes = r ? sizeof *r + r->capacity * sizeof *r->v : 0;
-        held += in_pool(s->labels_count * sizeof *s->labels) + in_pool(s->full_capacity * sizeof *s->full) + in_pool(bytes);
+        held += in_pool(s->labels_count * sizeof *s->labels) +
+                in_pool(s->full_capacity * sizeof *s->full) + in_pool(bytes);
         held += s->bytes ? POOL_LINE : 0;
         for (const struct piece *p = s->bytes; p && p->next != s->bytes; p = p->next)
             held += 2 * POOL_LINE;
@@ -536,8 +578,9 @@ static void check_free(struct rwlock *l)
     rwlock_give_write(l);
 }
 
-static const struct scenario_verb *const tables[] = { store_verbs, store_disk_verbs, store_write_verbs, store_read_verbs, store_log_verbs,
-                                                      store_tool_verbs };
+static const struct scenario_verb *const tables[] = { store_verbs,       store_disk_verbs,
+                                                      store_write_verbs, store_read_verbs,
+                                                      store_log_verbs,   store_tool_verbs };
 
 static void step(void)
 {

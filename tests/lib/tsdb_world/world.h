@@ -20,17 +20,20 @@ struct store_world {
 };
 extern struct store_world store;
 
-extern const struct scenario_verb store_disk_verbs[], store_write_verbs[], store_read_verbs[], store_log_verbs[], store_tool_verbs[];
+extern const struct scenario_verb store_disk_verbs[], store_write_verbs[], store_read_verbs[],
+    store_log_verbs[], store_tool_verbs[];
 
 /* ---- world.c ---- */
 
 int64_t store_int(struct str text);
 size_t store_user(struct str text);
-struct str store_cut(struct str *rest, const char *separator); /* what is before it; all, if there is none */
-struct matchers store_matchers(struct str text);               /* none: all series */
-void store_say(struct buf *b);                                 /* its lines, if it has any; frees it */
+struct str store_cut(struct str *rest,
+                     const char *separator);     /* what is before it; all, if there is none */
+struct matchers store_matchers(struct str text); /* none: all series */
+void store_say(struct buf *b);                   /* its lines, if it has any; frees it */
 const char *store_time(int64_t t);
-void store_write_counts(struct buf *out, const char *title, const struct storage_count *v, size_t n);
+void store_write_counts(struct buf *out, const char *title, const struct storage_count *v,
+                        size_t n);
 
 /* ---- disk.c ---- */
 
@@ -53,7 +56,8 @@ struct given_samples {
 };
 bool given_is_sample(struct str word);
 struct given_samples given_parse(struct str word);
-bool given_next(struct given_samples *g, struct raw_sample *out); /* histograms are in the scenario's arena */
+bool given_next(struct given_samples *g,
+                struct raw_sample *out); /* histograms are in the scenario's arena */
 void given_write(struct buf *out, const struct raw_sample *s);
 void given_write_columns(struct buf *out, const struct columns *c);
 

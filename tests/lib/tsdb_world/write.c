@@ -26,10 +26,13 @@ static series_ref *ref_of(struct str series)
 /* [--in-order --uncounted --vital]; NULL: there is none, and that was said. */
 static struct appender *new_appender(void)
 {
-    const struct append_options o = { scenario_has("in-order"), scenario_has("uncounted"), scenario_has("vital") };
+    const struct append_options o = { scenario_has("in-order"), scenario_has("uncounted"),
+                                      scenario_has("vital") };
     struct appender *a = NULL;
     struct err err = { 0 };
-    if (!storage_appender(tsdb_storage(store.db), o.discard_out_of_order || o.may_be_refused || o.is_vital ? &o : NULL, &a, &err))
+    if (!storage_appender(tsdb_storage(store.db),
+                          o.discard_out_of_order || o.may_be_refused || o.is_vital ? &o : NULL, &a,
+                          &err))
         scenario_say_err(&err);
     else
         assert_int_equal(a->detail.code, ERR_NONE);
@@ -67,22 +70,27 @@ static void say_status(struct appender *a, const char *what, enum append_status 
         scenario_say("%s: %.*s (%s)", what, STR_ARG(text), a->detail.text);
 }
 
-static enum append_status add_exemplar(struct appender *a, series_ref ref, const struct raw_sample *s)
+static enum append_status add_exemplar(struct appender *a, series_ref ref,
+                                       const struct raw_sample *s)
 {
     struct buf trace = { 0 };
     buf_str(&trace, scenario_has("trace") ? scenario_option("trace") : STR("x"));
     buf_fill(&trace, 'x', (size_t)scenario_number("longer", 0));
     const struct label id = { STR("id"), buf_view(&trace) };
-    enum append_status status = append_exemplar(a, ref, &(struct exemplar){ { &id, 1 }, f64_from_bits(s->v), s->t, !scenario_has("untimed") });
+    enum append_status status = append_exemplar(
+        a, ref,
+        &(struct exemplar){ { &id, 1 }, f64_from_bits(s->v), s->t, !scenario_has("untimed") });
     buf_deinit(&trace);
     return status;
 }
 
-static void add_one(struct appender *a, series_ref *ref, const struct labels *ls, char kind, const struct raw_sample *s)
+static void add_one(struct appender *a, series_ref *ref, const struct labels *ls, char kind,
+                    const struct raw_sample *s)
 {
-    enum append_status status = kind == 'e'   ? add_exemplar(a, *ref, s)
-                                : s->h || s->fh ? append_histogram(a, ref, ls, s->t, s->h, s->fh)
-                                                : append_sample(a, ref, ls, s->t, f64_from_bits(s->v));
+    enum append_status status = kind == 'e' ? add_exemplar(a, *ref, s)
+                                : s->h || s->fh
+                                    ? append_histogram(a, ref, ls, s->t, s->h, s->fh)
+                                    : append_sample(a, ref, ls, s->t, f64_from_bits(s->v));
     if (status != APPEND_OK)
         say_status(a, store_time(s->t), status);
 }
@@ -107,7 +115,8 @@ static struct appender *add_words(struct appender *a)
     struct raw_sample s;
     for (size_t i = 1; scenario_word(i).n; i++) {
         if (!given_is_sample(scenario_word(i))) {
-            ls = scenario_has("raw") ? raw_labels(scenario_word(i)) : scenario_labels(scenario_word(i));
+            ls = scenario_has("raw") ? raw_labels(scenario_word(i))
+                                     : scenario_labels(scenario_word(i));
             ref = ref_of(scenario_word(i));
             *ref = scenario_has("ref") ? (series_ref)scenario_number("ref", 0) : *ref;
             continue;
@@ -198,8 +207,9 @@ static void backlog(void)
 static void say_commit(void *arg, const struct tsdb_commit *c)
 {
     assert_ptr_equal(arg, &writers);
-    scenario_say("committed %llu floats, %llu histograms, %llu exemplars, up to %s", (unsigned long long)c->floats,
-                 (unsigned long long)c->histograms, (unsigned long long)c->exemplars, store_time(c->maxt));
+    scenario_say("committed %llu floats, %llu histograms, %llu exemplars, up to %s",
+                 (unsigned long long)c->floats, (unsigned long long)c->histograms,
+                 (unsigned long long)c->exemplars, store_time(c->maxt));
 }
 
 static void listen_to_commits(void)
@@ -208,9 +218,16 @@ static void listen_to_commits(void)
 }
 
 const struct scenario_verb store_write_verbs[] = {
-    { "add", add },             { "add-many", add_many },  { "describe", describe }, { "begin", begin_batch },
-    { "commit", commit_batch }, { "rollback", roll_back }, { "cap", cap },           { "listen", listen_to_commits },
-    { "backlog", backlog },     { 0 },
+    { "add", add },
+    { "add-many", add_many },
+    { "describe", describe },
+    { "begin", begin_batch },
+    { "commit", commit_batch },
+    { "rollback", roll_back },
+    { "cap", cap },
+    { "listen", listen_to_commits },
+    { "backlog", backlog },
+    { 0 },
 };
 
 /* ---- without a store ---- */
@@ -219,8 +236,9 @@ static void write_info(struct buf *out, const struct tsdb_block_info *b)
 {
     const uint64_t size = wal_dir_bytes(memfs_fs(store.disk), PATH("d/%.*s", STR_ARG(b->ulid)));
     assert_int_equal(b->size_bytes, size);
-    buf_printf(out, "%.*s [%lld,%lld): %llu series, %llu chunks, %llu samples\n", STR_ARG(b->ulid), (long long)b->mint, (long long)b->maxt,
-               (unsigned long long)b->series, (unsigned long long)b->chunks, (unsigned long long)b->samples);
+    buf_printf(out, "%.*s [%lld,%lld): %llu series, %llu chunks, %llu samples\n", STR_ARG(b->ulid),
+               (long long)b->mint, (long long)b->maxt, (unsigned long long)b->series,
+               (unsigned long long)b->chunks, (unsigned long long)b->samples);
 }
 
 /* backfill SERIES SAMPLES... [--abandon] */
@@ -232,7 +250,8 @@ static void backfill(void)
     struct appender *a;
     struct rng rng;
     rng_seed(&rng, (uint64_t)++store.starts);
-    struct tsdb_builder *b = tsdb_builder_new(store.o.fs, STR("d"), scenario_number("block", 1000), STORE_NOW + store.starts * 1000, &rng, &err);
+    struct tsdb_builder *b = tsdb_builder_new(store.o.fs, STR("d"), scenario_number("block", 1000),
+                                              STORE_NOW + store.starts * 1000, &rng, &err);
     if (!b) {
         scenario_say_err(&err);
         return;
@@ -274,7 +293,8 @@ static void write_analysis(struct buf *out, const struct tsdb_analysis *x)
 {
     static const char *const kinds[] = { "floats", "float histograms", "integer histograms" };
     write_info(out, &x->block);
-    buf_printf(out, "%zu names, %zu pairs, %zu entries, %zu matched, %zu chunks\n", x->names, x->pairs, x->entries, x->matched, x->chunks);
+    buf_printf(out, "%zu names, %zu pairs, %zu entries, %zu matched, %zu chunks\n", x->names,
+               x->pairs, x->entries, x->matched, x->chunks);
     store_write_counts(out, "churn of pairs", x->churn_pairs, x->churn_pairs_count);
     store_write_counts(out, "churn of names", x->churn_names, x->churn_names_count);
     store_write_counts(out, "common pairs", x->common_pairs, x->common_pairs_count);
@@ -298,7 +318,8 @@ static void analyze(void)
     struct tsdb_analysis x;
     const struct matchers ms = store_matchers(scenario_option("match"));
     memset(&x, 0xff, sizeof x);
-    if (tsdb_analyze_block(store.o.fs, STR("d"), scenario_word(1), scenario_has("match") ? &ms : NULL, (size_t)scenario_number("limit", 20),
+    if (tsdb_analyze_block(store.o.fs, STR("d"), scenario_word(1),
+                           scenario_has("match") ? &ms : NULL, (size_t)scenario_number("limit", 20),
                            scenario_has("chunks"), scenario_arena(), &x, &err))
         write_analysis(&out, &x);
     else
@@ -307,4 +328,6 @@ static void analyze(void)
     store_say(&out);
 }
 
-const struct scenario_verb store_tool_verbs[] = { { "backfill", backfill }, { "list-blocks", list_blocks }, { "analyze", analyze }, { 0 } };
+const struct scenario_verb store_tool_verbs[] = {
+    { "backfill", backfill }, { "list-blocks", list_blocks }, { "analyze", analyze }, { 0 }
+};

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/family_int.h"
 #include "base/mem.h"
@@ -10,11 +10,14 @@
 
 #include <stdio.h>
 
-static struct alert *make(struct alert_families *fs, const char *instance, const char *summary, const char *url)
+static struct alert *make(struct alert_families *fs, const char *instance, const char *summary,
+                          const char *url)
 {
     struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), str_c(instance) } };
     struct label an[] = { { STR("summary"), str_c(summary) } };
-    struct alert_spec spec = { .labels = { l, 2 }, .annotations = { an, 1 }, .generator_url = str_c(url) };
+    struct alert_spec spec = { .labels = { l, 2 },
+                               .annotations = { an, 1 },
+                               .generator_url = str_c(url) };
     return alert_new(fs, &spec);
 }
 
@@ -37,7 +40,9 @@ static void texts_of_any_length_come_back(void **state)
     }
     struct labels labels = { l, ARRAY_LEN(l) }, annotations = { an, ARRAY_LEN(an) };
     an[6].value.n = 0;
-    struct alert_spec spec = { .labels = labels, .annotations = annotations, .generator_url = STR("u") };
+    struct alert_spec spec = { .labels = labels,
+                               .annotations = annotations,
+                               .generator_url = STR("u") };
     struct alert *a = alert_new(NULL, &spec);
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
@@ -62,13 +67,16 @@ static void alerts_of_one_rule_share_names_and_url(void **state)
     assert_ptr_not_equal(a->family, other->family);
     assert_true(str_eq(a->family->generator_url, STR("http://p/g")));
     struct label l[] = { { STR("alertname"), STR("A") } }, an[] = { { STR("instance"), STR("a") } };
-    struct alert_spec spec = { .labels = { l, 1 }, .annotations = { an, 1 }, .generator_url = STR("http://p/g") };
+    struct alert_spec spec = { .labels = { l, 1 },
+                               .annotations = { an, 1 },
+                               .generator_url = STR("http://p/g") };
     struct alert *shifted = alert_new(&fs, &spec);
     an[0].name = STR("summary");
     struct alert *fewer = alert_new(&fs, &spec);
     assert_ptr_not_equal(shifted->family, fewer->family);
     assert_ptr_not_equal(shifted->family, a->family);
-    alert_families_deinit(&fs); /* an answer that is being written holds an alert longer than the store lives */
+    alert_families_deinit(
+        &fs); /* an answer that is being written holds an alert longer than the store lives */
     assert_true(str_eq(alert_label_value(b, STR("instance")), STR("b")));
     alert_release(a);
     alert_release(b);
@@ -113,8 +121,9 @@ static void order_is_by_job_then_instance_then_labels(void **state)
     static const struct {
         const char *name, *job, *instance;
     } rows[] = {
-        { "B", "api", "a" }, { "A", "api", "b" }, { "B", "api", "b" }, { "A", "api", NULL }, { "A", "db", "a" },
-        { "A", NULL, "a" },  { "A", NULL, "b" },  { "A", NULL, NULL }, { "B", NULL, NULL },
+        { "B", "api", "a" },  { "A", "api", "b" }, { "B", "api", "b" },
+        { "A", "api", NULL }, { "A", "db", "a" },  { "A", NULL, "a" },
+        { "A", NULL, "b" },   { "A", NULL, NULL }, { "B", NULL, NULL },
     };
     struct alert *v[ARRAY_LEN(rows)];
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -150,7 +159,8 @@ static void order_of_packed_labels_is_that_of_sets(void **state)
     rng_seed(&rng, 9);
     for (size_t i = 0; i < ALERTS; i++) {
         for (size_t k = 0; k < 3; k++)
-            l[i][k] = (struct label){ str_c(names[rng_below(&rng, 4)]), str_c(texts[rng_below(&rng, 4)]) };
+            l[i][k] = (struct label){ str_c(names[rng_below(&rng, 4)]),
+                                      str_c(texts[rng_below(&rng, 4)]) };
         sets[i] = labels_normalize(l[i], 3);
         struct alert_spec spec = { .labels = sets[i] };
         v[i] = alert_new(NULL, &spec);
@@ -168,12 +178,15 @@ static void a_source_is_a_node_or_the_url_before_a_graph_link(void **state)
 {
     (void)state;
     const uint64_t source = alert_source_of_url(STR("http://p/graph?g0.expr=up"));
-    assert_int_equal(source,
-                     labels_fingerprint((struct labels){ &(struct label){ STR("url"), STR("http://p") }, 1 }) | 1);
+    assert_int_equal(source, labels_fingerprint((struct labels){
+                                 &(struct label){ STR("url"), STR("http://p") }, 1 }) |
+                                 1);
     assert_int_equal(alert_source_of_url(STR("http://p/graph?g0.expr=down")), source);
-    assert_int_equal(alert_source_of_node(STR("b")),
-                     labels_fingerprint((struct labels){ &(struct label){ STR("node"), STR("b") }, 1 }) | 1);
-    assert_int_equal(alert_source_of_url(STR("/graph?g0.expr=up")) | alert_source_of_url(STR("http://p/")), 0);
+    assert_int_equal(
+        alert_source_of_node(STR("b")),
+        labels_fingerprint((struct labels){ &(struct label){ STR("node"), STR("b") }, 1 }) | 1);
+    assert_int_equal(
+        alert_source_of_url(STR("/graph?g0.expr=up")) | alert_source_of_url(STR("http://p/")), 0);
 }
 
 static void times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_stored(void **state)
@@ -192,12 +205,15 @@ static void times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_sto
         .starts_at = { 10, 0 }, .ends_at = { 20, 0 }, .starts_offset_s = 1, .ends_offset_s = 1
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        const struct alert_spec m = alert_spec_merge(
-            &stored, &(struct alert_spec){ .starts_at = { rows[i].start, 0 }, .ends_at = { rows[i].end, 0 } },
-            (struct wire_time){ rows[i].now, 0 });
+        const struct alert_spec m =
+            alert_spec_merge(&stored,
+                             &(struct alert_spec){ .starts_at = { rows[i].start, 0 },
+                                                   .ends_at = { rows[i].end, 0 } },
+                             (struct wire_time){ rows[i].now, 0 });
         assert_true(m.starts_offset_s == rows[i].stored_start &&
                     m.starts_at.s == (rows[i].stored_start ? 10 : rows[i].start));
-        assert_true(m.ends_offset_s == rows[i].stored_end && m.ends_at.s == (rows[i].stored_end ? 20 : rows[i].end));
+        assert_true(m.ends_offset_s == rows[i].stored_end &&
+                    m.ends_at.s == (rows[i].stored_end ? 20 : rows[i].end));
     }
 }
 

@@ -1,9 +1,9 @@
 /* Families: who shares one, and when the table lets go. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/family_int.h"
 
@@ -18,11 +18,14 @@ static void names_and_link_make_the_family(void **state)
 {
     (void)state;
     struct alert_families fs = { 0 };
-    struct label a[] = { { STR("alertname"), STR("A") }, { STR("job"), STR("x") } }, b[] = { { STR("alertname"), STR("B") }, { STR("job"), STR("y") } },
+    struct label a[] = { { STR("alertname"), STR("A") }, { STR("job"), STR("x") } },
+                 b[] = { { STR("alertname"), STR("B") }, { STR("job"), STR("y") } },
                  other[] = { { STR("alertname"), STR("A") }, { STR("jobs"), STR("x") } };
-    struct alert_spec specs[] = { spec_of(a, 2, "u"), spec_of(b, 2, "u"), spec_of(other, 2, "u"), spec_of(a, 1, "u"), spec_of(a, 2, "v"),
-                                  spec_of(a, 1, "u") };
-    specs[5].annotations = (struct labels){ &a[1], 1 }; /* as many names as the first, but one of them an annotation's */
+    struct alert_spec specs[] = { spec_of(a, 2, "u"), spec_of(b, 2, "u"), spec_of(other, 2, "u"),
+                                  spec_of(a, 1, "u"), spec_of(a, 2, "v"), spec_of(a, 1, "u") };
+    specs[5].annotations =
+        (struct labels){ &a[1],
+                         1 }; /* as many names as the first, but one of them an annotation's */
     struct alert_family *f[ARRAY_LEN(specs)];
     for (size_t i = 0; i < ARRAY_LEN(specs); i++)
         f[i] = alert_family_get(&fs, &specs[i]);
@@ -65,8 +68,13 @@ static void the_table_holds_a_few_times_what_lives(void **state)
 static void families_with_one_hash_are_not_taken_for_each_other(void **state)
 {
     (void)state;
-    struct label l[] = { { STR("a"), STR("1") }, { STR("b"), STR("1") }, { STR("a"), STR("1") }, { STR("c"), STR("1") } };
-    const struct alert_spec first = { .labels = { l, 2 }, .annotations = { l, 2 }, .generator_url = STR("u") };
+    struct label l[] = { { STR("a"), STR("1") },
+                         { STR("b"), STR("1") },
+                         { STR("a"), STR("1") },
+                         { STR("c"), STR("1") } };
+    const struct alert_spec first = { .labels = { l, 2 },
+                                      .annotations = { l, 2 },
+                                      .generator_url = STR("u") };
     struct alert_spec others[] = { first, first, first, first, first };
     others[0].labels.n = 1;
     others[1].annotations.n = 1;
@@ -75,7 +83,8 @@ static void families_with_one_hash_are_not_taken_for_each_other(void **state)
     others[4].generator_url = STR("v");
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
         struct alert_families fs = { 0 };
-        struct alert_family *there = alert_family_get(NULL, &first), *own = alert_family_get(NULL, &others[i]);
+        struct alert_family *there = alert_family_get(NULL, &first),
+                            *own = alert_family_get(NULL, &others[i]);
         assert_true(there->hash != own->hash); /* or they would never be shared */
         map64_put(&fs.by_hash, own->hash, there);
         struct alert_family *got = alert_family_get(&fs, &others[i]);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/fp_index_int.h"
 #include "base/compiler.h"
@@ -30,7 +30,8 @@ static void fingerprints_with_one_tag_are_all_named(void **state)
 {
     (void)state;
     struct fp_index x = { 0 };
-    const fingerprint low = 0x0123456701234567u, high = 0x0000000100000001u; /* each folds to zero, in one shard */
+    const fingerprint low = 0x0123456701234567u,
+                      high = 0x0000000100000001u; /* each folds to zero, in one shard */
     assert_int_equal(candidates(&x, low), 0);
     fp_index_add(&x, low, 0);
     fp_index_add(&x, high, 7);
@@ -85,7 +86,8 @@ static void fingerprints_spread_over_all_shards_and_leave_nothing_behind(void **
         assert_in_range(x.shards[i].count, 1, SLOTS / 8);
     for (uint32_t i = 0; i < SLOTS; i++) {
         assert_true(candidates(&x, fps[i]) == 1 && has(&x, fps[i], i));
-        assert_int_equal(candidates(&x, fps[i] ^ (UINT64_C(1) << 32)) + candidates(&x, fps[i] ^ 1), 0);
+        assert_int_equal(candidates(&x, fps[i] ^ (UINT64_C(1) << 32)) + candidates(&x, fps[i] ^ 1),
+                         0);
         fp_index_remove(&x, fps[i], i);
     }
     for (size_t i = 0; i < ARRAY_LEN(x.shards); i++)

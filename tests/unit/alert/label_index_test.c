@@ -1,9 +1,9 @@
 /* The index of labels beside a plain table, through churn. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/label_index_int.h"
 #include "base/rng.h"
@@ -33,7 +33,8 @@ static struct alert *alert_of(unsigned team, uint32_t own)
     return alert_new(NULL, &spec);
 }
 
-static bool found(const struct label_index *x, struct str name, struct str value, uint32_t slot, size_t *n)
+static bool found(const struct label_index *x, struct str name, struct str value, uint32_t slot,
+                  size_t *n)
 {
     const uint32_t *v;
     *n = alert_label_index_find(x, name, value, &v);
@@ -65,9 +66,11 @@ static void every_alert_is_found_by_each_of_its_labels(void **state)
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         if (w.alerts[slot]) {
             living++;
-            assert_true(found(&w.x, STR("team"), alert_label_value(w.alerts[slot], STR("team")), slot, &n));
+            assert_true(
+                found(&w.x, STR("team"), alert_label_value(w.alerts[slot], STR("team")), slot, &n));
             assert_true(n <= 2 * SLOTS); /* X2 */
-            assert_true(found(&w.x, STR("own"), alert_label_value(w.alerts[slot], STR("own")), slot, &n));
+            assert_true(
+                found(&w.x, STR("own"), alert_label_value(w.alerts[slot], STR("own")), slot, &n));
         }
     assert_true(living > SLOTS / 4);
     for (uint32_t slot = 0; slot < SLOTS; slot++)
@@ -179,8 +182,12 @@ static void labels_that_go_leave_the_others_found_and_their_lists_to_new_ones(vo
         for (size_t i = 0; i < LABEL_INDEX_SHARDS; i++)
             assert_in_range(w.x.shards[i].count, 1, MANY / 16);
         for (uint32_t slot = 0; slot < MANY; slot++) {
-            assert_true(found(&w.x, STR("own"), alert_label_value(w.alerts[slot], STR("own")), slot, &n) && n == 1);
-            assert_true(found(&w.x, STR("team"), alert_label_value(w.alerts[slot], STR("team")), slot, &n) && n == 2);
+            assert_true(
+                found(&w.x, STR("own"), alert_label_value(w.alerts[slot], STR("own")), slot, &n) &&
+                n == 1);
+            assert_true(found(&w.x, STR("team"), alert_label_value(w.alerts[slot], STR("team")),
+                              slot, &n) &&
+                        n == 2);
             drop(&w, slot);
         }
     }

@@ -1,9 +1,9 @@
 /* The limit per alertname: src/alert/limit.c through the store's face. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/store.h"
 
@@ -20,8 +20,11 @@ static struct alert_store *store(int64_t limit)
 /* "A1" is {alertname="A", instance="1"}. */
 static bool admit(struct alert_store *st, int64_t now, const char *alert, int64_t end)
 {
-    const struct label l[] = { { STR("alertname"), str_of(alert, 1) }, { STR("instance"), str_c(alert + 1) } };
-    const struct alert_spec spec = { .labels = { l, 2 }, .ends_at = at(end), .updated_at = at(now), .timeout = true };
+    const struct label l[] = { { STR("alertname"), str_of(alert, 1) },
+                               { STR("instance"), str_c(alert + 1) } };
+    const struct alert_spec spec = {
+        .labels = { l, 2 }, .ends_at = at(end), .updated_at = at(now), .timeout = true
+    };
     struct alert_slot *s = &(struct alert_slot){ 0 };
     const bool ok = alert_store_put(st, at(now), &spec, &s) != ALERT_REFUSED;
     assert_int_equal(s != NULL, ok);
@@ -89,7 +92,8 @@ static void one_that_fires_again_has_one_place_and_one_that_is_collected_none(vo
     assert_true(admit(st, 39, "A4", 900)); /* also by a clock that went back */
     assert_false(admit(st, 50, "A5", 900));
     collect(st, 900);
-    assert_true(admit(st, 800, "A5", 990) && admit(st, 800, "A6", 990) && admit(st, 800, "A7", 990));
+    assert_true(admit(st, 800, "A5", 990) && admit(st, 800, "A6", 990) &&
+                admit(st, 800, "A7", 990));
     alert_store_free(st);
 }
 
@@ -99,7 +103,8 @@ static void zero_or_less_is_no_limit(void **state)
     for (int64_t limit = -1; limit <= 0; limit++) {
         struct alert_store *st = store(limit);
         assert_true(admit(st, 10, "A1", 100) && admit(st, 10, "A2", 100));
-        assert_true(gauge_get(&alert_store_stats(st)->limit) == 0 && counter_get(&alert_store_stats(st)->limited) == 0);
+        assert_true(gauge_get(&alert_store_stats(st)->limit) == 0 &&
+                    counter_get(&alert_store_stats(st)->limited) == 0);
         alert_store_free(st);
     }
 }

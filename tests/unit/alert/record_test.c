@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/record.h"
 #include "base/mem.h"
@@ -28,7 +28,10 @@ static struct alert_spec sample(struct label *labels, struct label *annotations)
 static void write_whole(struct buf *b, const struct alert_spec *spec)
 {
     struct alert *a = alert_new(NULL, spec);
-    struct alert_slot s = { .value = a, .ends_at = spec->ends_at, .updated_at = spec->updated_at, .timeout = spec->timeout };
+    struct alert_slot s = { .value = a,
+                            .ends_at = spec->ends_at,
+                            .updated_at = spec->updated_at,
+                            .timeout = spec->timeout };
     alert_record_write(b, &s);
     alert_release(a);
 }
@@ -104,13 +107,20 @@ static void years_without_four_digits_are_refused(void **state)
         int32_t offset_s;
         bool ok;
     } cases[] = {
-        { STARTS, { -62135596800, 0 }, 0, true },      { STARTS, { -62167219200, 0 }, 0, true },
-        { STARTS, { -62167219201, 0 }, 0, false },     { STARTS, { -62167219200, 0 }, -3600, false },
-        { STARTS, { 253402300800, 0 }, 0, false },     { STARTS, { INT64_MIN, 0 }, 0, false },
-        { ENDS, { 253402300799, 999999999 }, 0, true }, { ENDS, { 253402300799, 0 }, 3600, false },
-        { ENDS, { INT64_MAX, 0 }, -86400, false },     { UPDATED, { 253370764799, 0 }, 0, true },
-        { STARTS, { -62167215600, 0 }, -3600, true },  { ENDS, { 253402297199, 0 }, 3600, true },
-        { UPDATED, { -62167219201, 0 }, 0, false },    { UPDATED, { 253370764800, 0 }, 0, false },
+        { STARTS, { -62135596800, 0 }, 0, true },
+        { STARTS, { -62167219200, 0 }, 0, true },
+        { STARTS, { -62167219201, 0 }, 0, false },
+        { STARTS, { -62167219200, 0 }, -3600, false },
+        { STARTS, { 253402300800, 0 }, 0, false },
+        { STARTS, { INT64_MIN, 0 }, 0, false },
+        { ENDS, { 253402300799, 999999999 }, 0, true },
+        { ENDS, { 253402300799, 0 }, 3600, false },
+        { ENDS, { INT64_MAX, 0 }, -86400, false },
+        { UPDATED, { 253370764799, 0 }, 0, true },
+        { STARTS, { -62167215600, 0 }, -3600, true },
+        { ENDS, { 253402297199, 0 }, 3600, true },
+        { UPDATED, { -62167219201, 0 }, 0, false },
+        { UPDATED, { 253370764800, 0 }, 0, false },
         { UPDATED, { 253402300799, 0 }, 0, false }, /* nobody could say anything newer */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -120,9 +130,12 @@ static void years_without_four_digits_are_refused(void **state)
         struct arena a;
         struct alert_record r;
         struct err err;
-        *(cases[i].what == STARTS ? &spec.starts_at : cases[i].what == ENDS ? &spec.ends_at : &spec.updated_at) = cases[i].t;
+        *(cases[i].what == STARTS ? &spec.starts_at
+          : cases[i].what == ENDS ? &spec.ends_at
+                                  : &spec.updated_at) = cases[i].t;
         if (cases[i].what != UPDATED)
-            *(cases[i].what == STARTS ? &spec.starts_offset_s : &spec.ends_offset_s) = cases[i].offset_s;
+            *(cases[i].what == STARTS ? &spec.starts_offset_s : &spec.ends_offset_s) =
+                cases[i].offset_s;
         arena_init(&a, ARENA_NO_LIMIT);
         write_whole(&b, &spec);
         if (alert_record_parse(&a, buf_view(&b), &r, &err) != cases[i].ok)
@@ -135,7 +148,9 @@ static void years_without_four_digits_are_refused(void **state)
 static void resent_alerts_cost_24_bytes_each(void **state)
 {
     (void)state;
-    struct alert_slot s = { .fp = 42, .ends_at = { 1767229200, 5 }, .updated_at = { -5, 999999999 } };
+    struct alert_slot s = { .fp = 42,
+                            .ends_at = { 1767229200, 5 },
+                            .updated_at = { -5, 999999999 } };
     struct buf b = { 0 };
     struct arena a;
     struct alert_record r;
@@ -200,8 +215,8 @@ static void snapshot_notices_a_flipped_bit(void **state)
 static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
 {
     (void)state;
-#define TIMES "\2\0\4\0\6\0"      /* starts, ends, updated: 1, 2 and 3 s */
-#define A_IS  "\1\1a\1b"          /* one label */
+#define TIMES "\2\0\4\0\6\0" /* starts, ends, updated: 1, 2 and 3 s */
+#define A_IS  "\1\1a\1b"     /* one label */
 #define FP    "\7\0\0\0\0\0\0\0"
     static const struct {
         struct str bytes;
@@ -209,7 +224,8 @@ static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
     } cases[] = {
         { STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"), true },
         { STR_INIT("\1\2" TIMES "\0\0" A_IS "\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\x80\xc6\x0a\xff\xc5\x0a" A_IS "\1\1k\0\0"), true }, /* a day east and west */
+        { STR_INIT("\1\0" TIMES "\x80\xc6\x0a\xff\xc5\x0a" A_IS "\1\1k\0\0"),
+          true }, /* a day east and west */
         { STR_INIT("\1\0" TIMES "\x82\xc6\x0a\0" A_IS "\0\0"), false },
         { STR_INIT("\1\0" TIMES "\0\x81\xc6\x0a" A_IS "\0\0"), false },
         { STR_INIT("\1\0" TIMES "\0\0\2\1a\1b\1a\1c\0\0"), false },
@@ -247,10 +263,11 @@ static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
 static void each_kind_is_these_bytes(void **state)
 {
     (void)state;
-    static const struct str want = STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"
-                                            "\3\0\1r" FP "\2\0"
-                                            "\4\2\0"
-                                            "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
+    static const struct str want =
+        STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"
+                 "\3\0\1r" FP "\2\0"
+                 "\4\2\0"
+                 "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
     struct buf b = { 0 };
     struct alert_record r;
     struct err err;
@@ -270,7 +287,8 @@ static void each_kind_is_these_bytes(void **state)
     assert_true(alert_voices_count(&r) == 2 && v.fp == 7 && v.source == 1 && v.ends_at == 2);
     buf_truncate(&b, b.n - 8);
     buf_le64(&b, INT64_MAX);
-    assert_int_equal(alert_voice_at(&r, 1).ends_at, 253402214399000); /* in every zone of the year 9999 */
+    assert_int_equal(alert_voice_at(&r, 1).ends_at,
+                     253402214399000); /* in every zone of the year 9999 */
     buf_reset(&b);
     alert_snapshot_begin(&b);
     alert_snapshot_end(&b);
@@ -303,15 +321,19 @@ static void a_record_has_4_mib_and_4096_labels_at_most(void **state)
     char *route = mem_alloc(ALERT_RECORD_BYTES_MAX);
     for (size_t more = 0; more < 2; more++) {
         buf_reset(&b);
-        alert_record_write_timer(&b, &(struct alert_timer){ .route_id = str_of(route, ALERT_RECORD_BYTES_MAX - 16 + more) });
+        alert_record_write_timer(
+            &b,
+            &(struct alert_timer){ .route_id = str_of(route, ALERT_RECORD_BYTES_MAX - 16 + more) });
         assert_int_equal(alert_record_parse(&a, buf_view(&b), &r, &err), !more);
     }
     assert_string_equal(err.text, "record of an alert: 4194305 bytes");
     assert_false(alert_record_parse(&a, STR_EMPTY, &r, &err));
     assert_string_equal(err.text, "record of an alert: 0 bytes");
-    assert_true(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0\0"), &r, &err) && r.sums.silences == 1 && r.sums.nflog == 2);
+    assert_true(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0\0"), &r, &err) &&
+                r.sums.silences == 1 && r.sums.nflog == 2);
     assert_false(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0"), &r, &err));
-    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.told, STR(FP)) && alert_times_count(&r) == 0);
+    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.told, STR(FP)) &&
+                alert_times_count(&r) == 0);
     mem_free(route);
     buf_deinit(&b);
     arena_deinit(&a);
@@ -342,7 +364,8 @@ static void times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written(voi
         assert_int_equal(alert_times_count(&r), cases[i / 2].fits);
         if (cases[i / 2].fits) {
             const struct alert_times t = alert_times_at(&r, 0);
-            assert_true(wire_time_cmp(t.ends_at, s.ends_at) == 0 && wire_time_cmp(t.updated_at, s.updated_at) == 0);
+            assert_true(wire_time_cmp(t.ends_at, s.ends_at) == 0 &&
+                        wire_time_cmp(t.updated_at, s.updated_at) == 0);
         }
         buf_deinit(&b);
     }
@@ -353,7 +376,8 @@ static void a_file_that_is_no_snapshot_is_told_from_a_damaged_one(void **state)
     (void)state;
     static const char *const cases[][2] = { { "tocsin-alerts\n\1abc", "no snapshot of alerts" },
                                             { "tocsin-alerts \1abcd", "no snapshot of alerts" },
-                                            { "tocsin-alerts\n\1abcd", "snapshot of alerts: checksum mismatch" } };
+                                            { "tocsin-alerts\n\1abcd",
+                                              "snapshot of alerts: checksum mismatch" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct str records;
         struct err err;

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/store.h"
 #include "base/mem.h"
@@ -16,7 +16,8 @@ static struct wire_time at(int64_t s)
     return (struct wire_time){ 1000000 + s, 0 };
 }
 
-static struct alert_spec spec_of(struct label *labels, size_t n, int64_t start, int64_t end, int64_t updated)
+static struct alert_spec spec_of(struct label *labels, size_t n, int64_t start, int64_t end,
+                                 int64_t updated)
 {
     return (struct alert_spec){
         .labels = labels_normalize(labels, n),
@@ -33,8 +34,8 @@ static struct alert_store *new_store(int64_t limit)
     return alert_store_new(&o);
 }
 
-static enum alert_change put(struct alert_store *st, const char *name, int64_t start, int64_t end, int64_t now,
-                             struct alert_slot **slot)
+static enum alert_change put(struct alert_store *st, const char *name, int64_t start, int64_t end,
+                             int64_t now, struct alert_slot **slot)
 {
     struct label l[] = { { STR("alertname"), str_c(name) } };
     struct alert_spec s = spec_of(l, 1, start, end, now);
@@ -107,7 +108,8 @@ static void ends_merge_as_the_table_says(void **state)
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
         struct label l[] = { { STR("alertname"), STR("A") } };
-        struct alert_spec old = spec_of(l, 1, 0, rows[i].old_end, 10), fresh = spec_of(l, 1, 20, rows[i].new_end, 100);
+        struct alert_spec old = spec_of(l, 1, 0, rows[i].old_end, 10),
+                          fresh = spec_of(l, 1, 20, rows[i].new_end, 100);
         old.timeout = rows[i].old_timeout;
         alert_store_put(st, at(10), &old, &s);
         alert_store_put(st, at(rows[i].now), &fresh, &s);
@@ -154,9 +156,11 @@ static void peers_copies_win_by_updated_at_then_by_end(void **state)
     assert_int_equal(alert_store_merge(st, at(100), &older, &s), ALERT_OLDER);
     struct alert_spec longer = spec_of(l, 1, 0, 301, 100);
     assert_int_equal(alert_store_merge(st, at(100), &longer, &s), ALERT_RESENT);
-    assert_int_equal(alert_store_merge_times(st, at(100), s->fp, at(350), at(101), &s), ALERT_RESENT);
+    assert_int_equal(alert_store_merge_times(st, at(100), s->fp, at(350), at(101), &s),
+                     ALERT_RESENT);
     assert_int_equal(s->ends_at.s, at(350).s);
-    assert_int_equal(alert_store_merge_times(st, at(100), 12345, at(350), at(101), &s), ALERT_UNKNOWN);
+    assert_int_equal(alert_store_merge_times(st, at(100), 12345, at(350), at(101), &s),
+                     ALERT_UNKNOWN);
     assert_null(s);
     alert_store_free(st);
 }
@@ -175,7 +179,8 @@ static void referenced_slot_outlives_collection_and_is_reused(void **state)
     assert_false(s->listed);
     assert_int_equal(put(st, "A", 50, 300, 50, &again), ALERT_NEW);
     assert_ptr_equal(again, s);
-    assert_int_equal(s->value->starts_at.s, at(50).s); /* nothing is merged with what was collected */
+    assert_int_equal(s->value->starts_at.s,
+                     at(50).s); /* nothing is merged with what was collected */
     alert_slot_release(st, s);
     cursor = 0;
     alert_store_gc(st, ALERT_GC_ALL, at(300), &cursor, 100);
@@ -189,7 +194,8 @@ static void an_old_record_does_not_bring_back_what_was_collected(void **state)
     struct alert_store *st = new_store(0);
     struct alert_slot *s;
     struct label l = { STR("alertname"), STR("A") };
-    const struct alert_spec recorded = spec_of(&l, 1, 0, 3000, 0), again = spec_of(&l, 1, 40, 3000, 40);
+    const struct alert_spec recorded = spec_of(&l, 1, 0, 3000, 0),
+                            again = spec_of(&l, 1, 40, 3000, 40);
     assert_int_equal(alert_store_merge(st, at(0), &recorded, &s), ALERT_NEW);
     put(st, "A", 0, 10, 10, &s);
     for (int64_t now = 20; now <= 30; now += 10) {
@@ -213,8 +219,10 @@ static void early_ends_are_remembered_for_a_hundred_thousand_alerts(void **state
         put(st, name, 0, 10, 10, &s);
     }
     alert_store_gc(st, ALERT_GC_ALL, at(20), &(uint32_t){ 0 }, 200000);
-    struct label last = { STR("alertname"), STR("99999") }, beyond = { STR("alertname"), STR("100000") };
-    const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0), spec_of(&beyond, 1, 0, 3000, 0) };
+    struct label last = { STR("alertname"), STR("99999") },
+                 beyond = { STR("alertname"), STR("100000") };
+    const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0),
+                                           spec_of(&beyond, 1, 0, 3000, 0) };
     assert_int_equal(alert_store_merge(st, at(20), &recorded[0], &s), ALERT_OLDER);
     assert_int_equal(alert_store_merge(st, at(20), &recorded[1], &s), ALERT_NEW);
     alert_store_free(st);
@@ -260,12 +268,14 @@ static void limit_refuses_unless_the_first_to_end_has_ended(void **state)
     assert_int_equal(counter_get(&alert_store_stats(st)->limited), 2);
     struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), STR("late") } };
     struct alert_spec spec = spec_of(l, 2, 20, 300, 20);
-    assert_int_equal(alert_store_put(st, at(20), &spec, &s), ALERT_NEW); /* i0 has ended: its place is taken */
-    assert_int_equal(alert_store_count(st), 3);                          /* and it is visible until collection */
-    assert_int_equal(put(st, "B", 0, 300, 20, &s), ALERT_NEW);           /* another name has its own limit */
+    assert_int_equal(alert_store_put(st, at(20), &spec, &s),
+                     ALERT_NEW);                /* i0 has ended: its place is taken */
+    assert_int_equal(alert_store_count(st), 3); /* and it is visible until collection */
+    assert_int_equal(put(st, "B", 0, 300, 20, &s), ALERT_NEW); /* another name has its own limit */
     l[1].value = STR("i0");
     spec = spec_of(l, 2, 30, 600, 30);
-    assert_int_equal(alert_store_put(st, at(30), &spec, &s), ALERT_REFUSED); /* it does not come back beside the others */
+    assert_int_equal(alert_store_put(st, at(30), &spec, &s),
+                     ALERT_REFUSED); /* it does not come back beside the others */
     l[1].value = STR("late");
     for (int t = 40; t < 60; t += 10) { /* one that kept its place does */
         spec = spec_of(l, 2, 20, t == 40 ? 40 : 600, t);
@@ -326,7 +336,8 @@ static void label_index_names_every_alert_through_churn(void **state)
     }
     for (int step = 0; step < 6000; step++) {
         size_t i = (size_t)rng_below(&rng, ALERTS);
-        struct label l[] = { { STR("instance"), str_c(instance[i]) }, { STR("job"), str_c(job[i]) } };
+        struct label l[] = { { STR("instance"), str_c(instance[i]) },
+                             { STR("job"), str_c(job[i]) } };
         bool fire = rng_below(&rng, 2);
         struct alert_spec spec = spec_of(l, 2, step - 1, fire ? step + 10000 : step, step);
         alert_store_put(st, at(step), &spec, &slots[i]);
@@ -366,8 +377,14 @@ static void an_end_from_the_backlog_loses_to_what_a_peer_heard_later(void **stat
     (void)state;
     struct label l = { STR("alertname"), STR("A") };
     const struct wire_time woke = { 1000100, 0 };
-    const struct alert_spec waited = { .labels = { &l, 1 }, .starts_at = { 1000000, 0 }, .ends_at = { 1000050, 0 }, .updated_at = woke };
-    const struct alert_spec peers = { .labels = { &l, 1 }, .starts_at = { 1000000, 0 }, .ends_at = { 1000130, 0 }, .updated_at = { 1000090, 0 } };
+    const struct alert_spec waited = { .labels = { &l, 1 },
+                                       .starts_at = { 1000000, 0 },
+                                       .ends_at = { 1000050, 0 },
+                                       .updated_at = woke };
+    const struct alert_spec peers = { .labels = { &l, 1 },
+                                      .starts_at = { 1000000, 0 },
+                                      .ends_at = { 1000130, 0 },
+                                      .updated_at = { 1000090, 0 } };
     for (int peer_first = 0; peer_first < 2; peer_first++) {
         struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
         struct alert_slot *s;
@@ -393,7 +410,8 @@ static struct wire_time at_ms(int64_t ms)
 static struct alert_spec said(int64_t ends_ms, int64_t updated_ms)
 {
     static const struct label name = { STR_INIT("alertname"), STR_INIT("A") },
-                              notes[] = { { STR_INIT("k"), STR_INIT("v") }, { STR_INIT("l"), STR_INIT("w") } };
+                              notes[] = { { STR_INIT("k"), STR_INIT("v") },
+                                          { STR_INIT("l"), STR_INIT("w") } };
     return (struct alert_spec){ .labels = { &name, 1 },
                                 .annotations = { notes, 2 },
                                 .generator_url = STR("u"),
@@ -436,12 +454,14 @@ static void any_difference_but_in_the_times_is_a_change(void **state)
         struct alert_store *st = new_store(0);
         merge(st, 1, said(8000, 1));
         assert_int_equal(merge(st, 2, v[i]), i ? ALERT_CHANGED : ALERT_RESENT);
-        assert_true(only(st)->timeout == v[i].timeout && wire_time_cmp(only(st)->ends_at, v[i].ends_at) == 0);
+        assert_true(only(st)->timeout == v[i].timeout &&
+                    wire_time_cmp(only(st)->ends_at, v[i].ends_at) == 0);
         alert_store_free(st);
     }
 }
 
-static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had(void **state)
+static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -452,18 +472,26 @@ static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_late
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
         merge(st, 1, said(9000, 1));
-        assert_int_equal(alert_store_merge_times(st, at_ms(2), only(st)->fp, at_ms(5000), at_ms(2), &s), ALERT_RESENT);
-        assert_int_equal(alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s), ALERT_CHANGED);
-        assert_int_equal(alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s), ALERT_OLDER);
+        assert_int_equal(
+            alert_store_merge_times(st, at_ms(2), only(st)->fp, at_ms(5000), at_ms(2), &s),
+            ALERT_RESENT);
+        assert_int_equal(
+            alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s),
+            ALERT_CHANGED);
+        assert_int_equal(
+            alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s),
+            ALERT_OLDER);
         assert_ptr_equal(s, only(st));
         merge(st, 4, said(3, 4)); /* the same end again */
         collect(st, i % 2 ? rows[i / 2].now_ms : 5);
-        assert_int_equal(merge(st, rows[i / 2].now_ms, said(20000, rows[i / 2].updated_ms)), rows[i / 2].change);
+        assert_int_equal(merge(st, rows[i / 2].now_ms, said(20000, rows[i / 2].updated_ms)),
+                         rows[i / 2].change);
         alert_store_free(st);
     }
 }
 
-static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took(void **state)
+static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -479,10 +507,13 @@ static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_
         struct alert_store *st = new_store(0);
         merge(st, 0, said(rows[i].ends_ms, rows[i].updated_ms));
         uint64_t version = alert_store_version(st);
-        assert_int_equal(alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms)), rows[i].held);
+        assert_int_equal(alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms)),
+                         rows[i].held);
         assert_true(!rows[i].held || alert_store_version(st) > version);
         assert_int_equal(alert_store_restored(st, at_ms(70000), at_ms(70001)), rows[i].held);
-        assert_int_equal(wire_time_cmp(alert_store_alive(st, at_ms(80000)), at_ms(rows[i].held ? 1000 : 80000)), 0);
+        assert_int_equal(
+            wire_time_cmp(alert_store_alive(st, at_ms(80000)), at_ms(rows[i].held ? 1000 : 80000)),
+            0);
         version = alert_store_version(st);
         if (i % 2)
             alert_store_release(st, only(st));
@@ -494,7 +525,8 @@ static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_
     }
 }
 
-static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended(void **state)
+static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -514,7 +546,8 @@ static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pau
         merge(st, 0, said(60000, rows[i].stored_ms));
         alert_store_doubt_voices(st, at_ms(10000));
         assert_int_equal(alert_store_put(st, at_ms(rows[i].now_ms), &end, &s), rows[i].change);
-        assert_int_equal(wire_time_to_ms(s->updated_at), wire_time_to_ms(at_ms(rows[i].updated_ms)));
+        assert_int_equal(wire_time_to_ms(s->updated_at),
+                         wire_time_to_ms(at_ms(rows[i].updated_ms)));
         alert_store_free(st);
     }
 }
@@ -524,7 +557,8 @@ static void an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause(void *
 {
     (void)state;
     static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
-    struct alert_spec waited[] = { said(260000, 100000), said(30000, 100000), said(310000, 100000) };
+    struct alert_spec waited[] = { said(260000, 100000), said(30000, 100000),
+                                   said(310000, 100000) };
     waited[2].starts_at = at_ms(70000);
     for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
         struct alert_store *st = new_store(0);
@@ -551,7 +585,9 @@ static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **
         const char *fired_by, *ended_by;
         int64_t ends_ms;
         enum alert_state state;
-    } rows[] = { { one, one, 69999, ALERT_FIRING }, { one, one, 70000, ALERT_RESOLVED }, { one, other, 30000, ALERT_RESOLVED },
+    } rows[] = { { one, one, 69999, ALERT_FIRING },
+                 { one, one, 70000, ALERT_RESOLVED },
+                 { one, other, 30000, ALERT_RESOLVED },
                  { "u", "u", 30000, ALERT_RESOLVED } };
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -568,7 +604,8 @@ static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **
     }
 }
 
-static void what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed(void **state)
+static void what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed(
+    void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0), *next = new_store(0);
@@ -603,8 +640,8 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     const uint64_t version = alert_store_version(st);
     uint32_t cursor = 0;
     assert_true(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
-    assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b && !alert_store_at(st, 0) &&
-                !alert_store_at(st, 2));
+    assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b &&
+                !alert_store_at(st, 0) && !alert_store_at(st, 2));
     assert_false(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
     assert_null(alert_store_at(st, 1));
     assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
@@ -617,25 +654,29 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     alert_store_free(st);
 }
 
-static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected(void **state)
+static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected(
+    void **state)
 {
     (void)state;
-    struct alert_store *st =
-        alert_store_new(&(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
+    struct alert_store *st = alert_store_new(
+        &(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
     struct alert_spec other = said(90000, 2);
-    other.labels = (struct labels){ (struct label[]){ other.labels.v[0], { STR("b"), STR("c") } }, 2 };
+    other.labels =
+        (struct labels){ (struct label[]){ other.labels.v[0], { STR("b"), STR("c") } }, 2 };
     merge(st, 1, said(90000, 1));
     assert_int_equal(merge(st, 2, other), ALERT_REFUSED);
     merge(st, 3, said(5, 3));
     assert_int_equal(merge(st, 4, other), ALERT_REFUSED);
     assert_int_equal(merge(st, 5, other), ALERT_NEW);
     assert_true(gauge_get(&alert_store_stats(st)->limit) == 1);
-    assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named, &other.labels.v[0].value)),
+    assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named,
+                                                    &other.labels.v[0].value)),
                      2);
     alert_store_free(st);
 }
 
-static void a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant(void **state)
+static void a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant(
+    void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -749,16 +790,22 @@ int main(void)
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(an_end_from_the_backlog_loses_to_what_a_peer_heard_later),
         cmocka_unit_test(any_difference_but_in_the_times_is_a_change),
-        cmocka_unit_test(an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had),
-        cmocka_unit_test(a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took),
-        cmocka_unit_test(an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended),
+        cmocka_unit_test(
+            an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had),
+        cmocka_unit_test(
+            a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took),
+        cmocka_unit_test(
+            an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended),
         cmocka_unit_test(an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause),
         cmocka_unit_test(an_end_of_the_same_prometheus_from_before_the_start_is_older),
-        cmocka_unit_test(what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
+        cmocka_unit_test(
+            what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
         cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
-        cmocka_unit_test(a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
+        cmocka_unit_test(
+            a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
         cmocka_unit_test(early_ends_are_remembered_for_a_hundred_thousand_alerts),
-        cmocka_unit_test(a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant),
+        cmocka_unit_test(
+            a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant),
         cmocka_unit_test(what_is_not_taken_names_no_slot_and_what_is_older_names_the_known_one),
         cmocka_unit_test(a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced),
         cmocka_unit_test(a_collection_lets_go_of_the_names_that_no_alert_has_any_more),

@@ -1,9 +1,9 @@
 /* Marks for what groups have told: src/alert/told.c through the store's face. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alert/store.h"
 
@@ -15,7 +15,10 @@ static struct wire_time at(int64_t s)
 static struct alert_slot *put(struct alert_store *st, int64_t now, int64_t ends)
 {
     struct label l = { STR("alertname"), STR("A") };
-    struct alert_spec spec = { .labels = { &l, 1 }, .generator_url = STR_EMPTY, .starts_at = at(1), .ends_at = at(ends),
+    struct alert_spec spec = { .labels = { &l, 1 },
+                               .generator_url = STR_EMPTY,
+                               .starts_at = at(1),
+                               .ends_at = at(ends),
                                .updated_at = at(now) };
     struct alert_slot *s;
     alert_store_put(st, at(now), &spec, &s);
@@ -82,7 +85,8 @@ static void a_mark_is_these_bytes(void **state)
 {
     (void)state;
     struct alert_store *st = store();
-    alert_store_tell(st, &(struct alert_slot){ .fp = 42, .ends_at = { 10, 11 }, .updated_at = { 12, 13 } }, 7);
+    alert_store_tell(
+        st, &(struct alert_slot){ .fp = 42, .ends_at = { 10, 11 }, .updated_at = { 12, 13 } }, 7);
     assert_memory_equal(alert_store_told_news(st)->p, "\xc8\x2d\xea\xfa\x9f\x55\xb2\x03", 8);
     alert_store_free(st);
 }

@@ -1,9 +1,9 @@
 /* What leaves in which packet. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alertmanager/claim_outbox.h"
 

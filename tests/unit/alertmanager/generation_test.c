@@ -1,9 +1,9 @@
 /* From a configuration to what runs, and how long it lives. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "alertmanager/generation.h"
 
@@ -13,7 +13,8 @@
 #include <unistd.h>
 
 #define TWO_RECEIVERS                                                                              \
-    "receivers: [{name: a, webhook_configs: [{url: http://h/1}, {url: http://h/2, send_resolved: false}]}," \
+    "receivers: [{name: a, webhook_configs: [{url: http://h/1}, {url: http://h/2, send_resolved: " \
+    "false}]},"                                                                                    \
     " {name: spare, webhook_configs: [{url: http://h/3}]}]\n"
 
 static struct generation *build(struct str text, struct err *err)
@@ -29,7 +30,10 @@ static void only_receivers_that_a_route_names_are_built(void **state)
 {
     (void)state;
     struct err err = { 0 };
-    struct generation *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS "inhibit_rules: [{name: r, source_matchers: [a=1], target_matchers: [b=2], equal: [c]}]\n"), &err);
+    struct generation *g = build(
+        STR("route: {receiver: a}\n" TWO_RECEIVERS "inhibit_rules: [{name: r, source_matchers: "
+                                                   "[a=1], target_matchers: [b=2], equal: [c]}]\n"),
+        &err);
     assert_non_null(g);
     assert_int_equal(g->receivers.n, 1);
     assert_int_equal(g->receivers.v[0].n, 2);
@@ -38,7 +42,8 @@ static void only_receivers_that_a_route_names_are_built(void **state)
     assert_int_equal(a->v[1].idx, 1);
     assert_true(str_eq(g->receivers.external_url, STR("http://self")));
     assert_int_equal(g->dispatch.rules_count, 1);
-    assert_true(str_eq(g->dispatch.rules[0].name, STR("r")) && str_eq(g->dispatch.rules[0].equal[0], STR("c")));
+    assert_true(str_eq(g->dispatch.rules[0].name, STR("r")) &&
+                str_eq(g->dispatch.rules[0].equal[0], STR("c")));
     generation_release(g);
 }
 

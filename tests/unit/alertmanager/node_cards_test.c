@@ -20,8 +20,11 @@ struct world {
 
 static void begin(struct world *w)
 {
-    *w = (struct world){ .cards = node_cards_new(HOUR_MS), .now = { 1000 },
-                         .peers = { { STR("a"), STR("1:1") }, { STR("b"), STR("2:2") }, { STR("c"), STR("3:3") } } };
+    *w = (struct world){
+        .cards = node_cards_new(HOUR_MS),
+        .now = { 1000 },
+        .peers = { { STR("a"), STR("1:1") }, { STR("b"), STR("2:2") }, { STR("c"), STR("3:3") } }
+    };
     arena_init(&w->arena, ARENA_NO_LIMIT);
     w->members = (struct api_cluster){ .name = STR("a"), .peers = w->peers, .peers_count = 3 };
 }
@@ -35,7 +38,12 @@ static void end(struct world *w)
 static void hear(struct world *w, struct str name, struct str address, wall_ms clock, bool leaving)
 {
     struct buf card = { 0 };
-    const struct api_node n = { .name = name, .address = address, .version = STR("1"), .config = 7, .silences = 8, .silences_count = 9,
+    const struct api_node n = { .name = name,
+                                .address = address,
+                                .version = STR("1"),
+                                .config = 7,
+                                .silences = 8,
+                                .silences_count = 9,
                                 .alerts_count = 10 };
     node_card_write(&card, &n, clock, w->agreed, leaving);
     node_cards_hear(w->cards, w->now, 50000, STR("a"), buf_view(&card));
@@ -61,7 +69,8 @@ static void each_member_is_listed_with_what_it_told(void **state)
     assert_int_equal(q.nodes_count, 3);
     assert_true(q.nodes[0].self && q.nodes[0].here && str_eq(q.nodes[0].address, STR("1:1")));
     const struct api_node *b = &q.nodes[1];
-    assert_true(b->tocsin && b->here && b->config == 7 && b->silences == 8 && b->silences_count == 9 && b->alerts_count == 10);
+    assert_true(b->tocsin && b->here && b->config == 7 && b->silences == 8 &&
+                b->silences_count == 9 && b->alerts_count == 10);
     assert_int_equal(b->clock_ms, 2000);
     assert_int_equal(b->heard_ms, 300);
     assert_true(q.nodes[2].here && !q.nodes[2].tocsin); /* an Alertmanager */
@@ -91,13 +100,16 @@ static void time_is_what_most_clocks_say(void **state)
     wall_ms at_zero;
     (void)state;
     begin(&w);
-    assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero)); /* nobody to compare with */
+    assert_false(
+        node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero)); /* nobody to compare with */
     hear(&w, STR("b"), STR("2:2"), 650000, false);
-    assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero)); /* one says this, one that */
+    assert_false(
+        node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero)); /* one says this, one that */
     hear(&w, STR("c"), STR("3:3"), 650100, false);
     assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
     assert_in_range(at_zero + w.now.ms, 650000, 650100);
-    w.now.ms += 30000; /* cards that lay about together are no jump; one that comes later and agrees with them is */
+    w.now.ms +=
+        30000; /* cards that lay about together are no jump; one that comes later and agrees with them is */
     hear(&w, STR("b"), STR("2:2"), 660000, false);
     w.now.ms += 4999;
     hear(&w, STR("b"), STR("2:2"), 665000, false);
@@ -174,7 +186,8 @@ static void cards_are_bounded_and_the_longest_silent_goes(void **state)
     (void)state;
     begin(&w);
     for (int i = 0; i < NODE_CARDS_MAX + 5; i++) {
-        char name[16] = { 'n', (char)('0' + i / 1000), (char)('0' + i / 100 % 10), (char)('0' + i / 10 % 10), (char)('0' + i % 10) };
+        char name[16] = { 'n', (char)('0' + i / 1000), (char)('0' + i / 100 % 10),
+                          (char)('0' + i / 10 % 10), (char)('0' + i % 10) };
         w.now.ms++;
         hear(&w, str_c(name), STR_EMPTY, 50000, false);
     }

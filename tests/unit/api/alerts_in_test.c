@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "api/alerts_in.h"
 #include "api/time_param.h"
@@ -37,7 +37,9 @@ static struct alerts_in parsed(const char *body, bool classic)
 {
     struct alerts_in in;
     struct api_refusal r = { 0 };
-    const struct alerts_in_rules rules = { .now = now, .resolve_timeout_ms = 300000, .classic_names = classic };
+    const struct alerts_in_rules rules = { .now = now,
+                                           .resolve_timeout_ms = 300000,
+                                           .classic_names = classic };
     assert_true(alerts_in_parse(&arena, str_c(body), &rules, &in, &r));
     return in;
 }
@@ -65,7 +67,9 @@ static void absent_times_are_now_and_the_resolve_timeout(void **state)
 static void the_zero_time_counts_as_absent_and_start_follows_a_given_end(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"0001-01-01T00:00:00Z\",\"endsAt\":\"2020-01-01T00:00:00Z\"}]", false);
+    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"0001-01-01T00:00:00Z\","
+                                 "\"endsAt\":\"2020-01-01T00:00:00Z\"}]",
+                                 false);
     assert_int_equal(in.specs[0].starts_at.s, 1577836800);
     assert_int_equal(in.specs[0].ends_at.s, 1577836800);
     assert_false(in.specs[0].timeout);
@@ -97,7 +101,9 @@ static void what_the_framework_refuses_is_worded_as_it_words_it(void **state)
     assert_int_equal(r.code, 602);
     assert_str(r.message, "alerts in body is required");
     assert_int_equal(refused(" \n").code, 602);
-    assert_int_equal(parsed("[{\"labels\":{\"a\":\"b\"},\"labels\":{\"c\":\"d\"}}]", false).specs[0].labels.n, 2);
+    assert_int_equal(
+        parsed("[{\"labels\":{\"a\":\"b\"},\"labels\":{\"c\":\"d\"}}]", false).specs[0].labels.n,
+        2);
     assert_int_equal(parsed("null", false).specs_count, 0); /* but this is a list in Go */
     r = refused("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
     assert_str(r.message, "1.labels in body is required");
@@ -113,8 +119,10 @@ static void what_the_framework_refuses_is_worded_as_it_words_it(void **state)
 static void valid_alerts_are_kept_when_others_are_not(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{}},{\"labels\":{\"a\":\"b\"}},{\"labels\":{\"c\":\"d\"},\"startsAt\":\"2030-01-01T00:00:00Z\","
-                                 "\"endsAt\":\"2029-01-01T00:00:00Z\"}]", false);
+    struct alerts_in in = parsed("[{\"labels\":{}},{\"labels\":{\"a\":\"b\"}},{\"labels\":{\"c\":"
+                                 "\"d\"},\"startsAt\":\"2030-01-01T00:00:00Z\","
+                                 "\"endsAt\":\"2029-01-01T00:00:00Z\"}]",
+                                 false);
     assert_int_equal(in.specs_count, 1);
     assert_int_equal(in.invalid, 2);
     assert_str(in.errors, "at least one label pair required\nstart time must be before end time");
@@ -133,7 +141,9 @@ static void classic_mode_refuses_names_that_utf8_mode_takes(void **state)
 static void annotations_may_be_empty_and_the_last_of_equal_names_wins(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"1\",\"a\":\"2\"},\"annotations\":{\"z\":\"\",\"b\":\"1\",\"b\":\"2\"}}]", false);
+    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"1\",\"a\":\"2\"},\"annotations\":{\"z\":"
+                                 "\"\",\"b\":\"1\",\"b\":\"2\"}}]",
+                                 false);
     assert_str(labels_get(in.specs[0].labels, STR("a")), "2");
     assert_int_equal(in.specs[0].annotations.n, 2);
     assert_str(in.specs[0].annotations.v[0].value, "2");
@@ -143,8 +153,10 @@ static void a_link_is_judged_without_its_fragment(void **state)
 {
     (void)state;
     static const char form[] = "[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"%s\"}]";
-    static const char *const good[] = { "http://k/app#/find/100%", "http://k#@x y", "http://k/?q=100%", "*", "mailto:a" };
-    static const char *const bad[] = { "#x", "http://k/100%", "http://[::1", "http://[x]/", "http://k/?a\\nb" };
+    static const char *const good[] = { "http://k/app#/find/100%", "http://k#@x y",
+                                        "http://k/?q=100%", "*", "mailto:a" };
+    static const char *const bad[] = { "#x", "http://k/100%", "http://[::1", "http://[x]/",
+                                       "http://k/?a\\nb" };
     for (size_t i = 0; i < ARRAY_LEN(good); i++)
         assert_int_equal(parsed(arena_printf(&arena, form, good[i]).p, false).specs_count, 1);
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
@@ -172,7 +184,9 @@ static void say_time(struct buf *b, struct wire_time t, int32_t offset_s)
 /* All that comes of a body, in which ' stands for ". */
 static const char *said(const char *text, bool classic)
 {
-    const struct alerts_in_rules rules = { .now = now, .resolve_timeout_ms = 300000, .classic_names = classic };
+    const struct alerts_in_rules rules = { .now = now,
+                                           .resolve_timeout_ms = 300000,
+                                           .classic_names = classic };
     struct alerts_in in = { .specs_count = 9, .firing = 9, .resolved = 9, .invalid = 9 };
     struct api_refusal r = { 0 };
     struct buf b = { 0 };
@@ -214,15 +228,18 @@ static void times_keep_their_zones_and_an_end_is_over_from_its_instant_on(void *
     (void)state;
     static const char *const cases[][2] = {
         { ONE("'startsAt':null,'endsAt':null"), "{a=b}{}" PLAIN FIRES },
-        { ONE("'startsAt':'0001-01-01T01:00:00+01:00','endsAt':'0001-01-01T02:00:00+02:00'"), "{a=b}{}" PLAIN FIRES },
-        { ONE("'startsAt':'2023-11-14T23:13:20+01:00'"), "{a=b}{} -500(+3600) 300000 by timeout; " FIRES },
+        { ONE("'startsAt':'0001-01-01T01:00:00+01:00','endsAt':'0001-01-01T02:00:00+02:00'"),
+          "{a=b}{}" PLAIN FIRES },
+        { ONE("'startsAt':'2023-11-14T23:13:20+01:00'"),
+          "{a=b}{} -500(+3600) 300000 by timeout; " FIRES },
         { ONE("'endsAt':'2023-11-14T21:13:21-01:00'"), "{a=b}{} 500(-3600) 500(-3600); " FIRES },
         { ONE("'STARTSAT':'2023-11-14T22:14:20+00:01','endsat':'2023-11-14T22:15:22+00:02'"),
           "{a=b}{} -500(+60) 1500(+120); " FIRES },
         { ONE("'endsAt':'2023-11-14T22:13:20.501Z'"), "{a=b}{} 1 1; " FIRES },
         { ONE("'endsAt':'2023-11-14T22:13:20.5Z'"), "{a=b}{} 0 0; " IS_OVER },
         { ONE("'startsAt':'2023-11-14T22:18:20.5Z'"), "{a=b}{} 300000 300000 by timeout; " FIRES },
-        { ONE("'startsAt':'2023-11-14T22:18:20.501Z'"), FIRES ", 1 invalid: start time must be before end time" },
+        { ONE("'startsAt':'2023-11-14T22:18:20.501Z'"),
+          FIRES ", 1 invalid: start time must be before end time" },
         { ONE("'startsAt':'2023-01-02','endsAt':'2023-01-01'"),
           IS_OVER ", 1 invalid: start time must be before end time" },
     };
@@ -235,7 +252,8 @@ static void members_are_read_as_go_reads_them(void **state)
     static const char *const cases[][2] = {
         { "[]", "0 firing, 0 resolved" },
         { "[] and more", "0 firing, 0 resolved" },
-        { "[{'LABELS':{'a':'b'},'Annotations':{'c':'d'},'generatorurl':'/x'}]", "{a=b}{c=d}/x" PLAIN FIRES },
+        { "[{'LABELS':{'a':'b'},'Annotations':{'c':'d'},'generatorurl':'/x'}]",
+          "{a=b}{c=d}/x" PLAIN FIRES },
         { ONE("'other':{'labels':[1,null]},'annotations':{'c':'d'}"), "{a=b}{c=d}" PLAIN FIRES },
         { ONE("'labels':null,'labels':{'c':'d','e':null}"), "{c=d}{}" PLAIN FIRES },
         { ONE("'labels':null"), "422 602 0.labels in body is required" },
@@ -244,8 +262,10 @@ static void members_are_read_as_go_reads_them(void **state)
         { ONE("'annotations':{'d':'1','c':'2','b':'3','a':'4','c':'5','d':'6','a':'7'}"),
           "{a=b}{a=7,b=3,c=5,d=6}" PLAIN FIRES },
         { ONE("'generatorURL':'/x','generatorURL':null"), "{a=b}{}/x" PLAIN FIRES },
-        { ONE("'generatorURL':'http://p/graph?g0.expr=a b~'"), "{a=b}{}http://p/graph?g0.expr=a b~" PLAIN FIRES },
-        { "[{'labels':{'a':'1','b':'2'},'annotations':{'c':'3','d':'4'},'generatorURL':'/x'},{'labels':{'e':'5'}},"
+        { ONE("'generatorURL':'http://p/graph?g0.expr=a b~'"),
+          "{a=b}{}http://p/graph?g0.expr=a b~" PLAIN FIRES },
+        { "[{'labels':{'a':'1','b':'2'},'annotations':{'c':'3','d':'4'},'generatorURL':'/"
+          "x'},{'labels':{'e':'5'}},"
           "{'labels':{'f':'6'},'annotations':{'g':'7'}}]",
           "{a=1,b=2}{c=3,d=4}/x" PLAIN "{e=5}{}" PLAIN "{f=6}{g=7}" PLAIN "3 firing, 0 resolved" },
     };
@@ -257,9 +277,12 @@ static void the_first_objection_refuses_all_unless_the_body_is_no_json(void **st
     (void)state;
     static const char *const cases[][2] = {
         { "[{},{'generatorURL':'x'}]", "422 602 0.labels in body is required" },
-        { "[{'labels':{}},{'generatorURL':'x'},{}]", "422 601 1.generatorURL in body must be of type uri: \"x\"" },
-        { ONE("'generatorURL':'/?\\u001f'"), "422 601 0.generatorURL in body must be of type uri: \"/?\\x1f\"" },
-        { ONE("'generatorURL':'/?\\u007f'"), "422 601 0.generatorURL in body must be of type uri: \"/?\\x7f\"" },
+        { "[{'labels':{}},{'generatorURL':'x'},{}]",
+          "422 601 1.generatorURL in body must be of type uri: \"x\"" },
+        { ONE("'generatorURL':'/?\\u001f'"),
+          "422 601 0.generatorURL in body must be of type uri: \"/?\\x1f\"" },
+        { ONE("'generatorURL':'/?\\u007f'"),
+          "422 601 0.generatorURL in body must be of type uri: \"/?\\x7f\"" },
         { "[{},1]", NO_JSON "[1]: expected an object, got a number" },
         { "{}", NO_JSON "expected an array, got an object" },
         { "[", NO_JSON "unexpected end of JSON input" },
@@ -273,13 +296,16 @@ static void each_invalid_alert_has_a_line_that_names_its_first_fault(void **stat
     (void)state;
     static const char *const cases[][2] = {
         { "[{'labels':{'':'b'}}]", FIRES ", 1 invalid: invalid label set: invalid name \"\"" },
-        { "[{'labels':{'a':''},'annotations':{'':''}}]", FIRES ", 1 invalid: at least one label pair required" },
-        { ONE("'annotations':{'':'x'}"), FIRES ", 1 invalid: invalid annotations: invalid name \"\"" },
+        { "[{'labels':{'a':''},'annotations':{'':''}}]",
+          FIRES ", 1 invalid: at least one label pair required" },
+        { ONE("'annotations':{'':'x'}"),
+          FIRES ", 1 invalid: invalid annotations: invalid name \"\"" },
         { ONE("'annotations':{'c.d':'e'}"), "{a=b}{c.d=e}" PLAIN FIRES },
     };
     static const char *const classic[][2] = {
         { ONE("'annotations':{'_c1':'e'}"), "{a=b}{_c1=e}" PLAIN FIRES },
-        { "[{'labels':{'a':'1','b.':'2','c.':'3'}},{'labels':{'a':'1'},'annotations':{'a':'1','z.':'2'}},"
+        { "[{'labels':{'a':'1','b.':'2','c.':'3'}},{'labels':{'a':'1'},'annotations':{'a':'1','z.':"
+          "'2'}},"
           "{'labels':{}}]",
           "3 firing, 0 resolved, 3 invalid: invalid label set: invalid name \"b.\"\n"
           "invalid annotations: invalid name \"z.\"\nat least one label pair required" },
@@ -294,9 +320,13 @@ static void a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts(void **
     struct buf pairs = { 0 }, alerts = { 0 };
     for (int i = 1; i < 4096; i++)
         buf_printf(&pairs, ",\"l%04d\":\"v\"", i);
-    assert_int_equal(parsed(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s}}]", pairs.p).p, false).specs[0].labels.n,
-                     4096);
-    struct api_refusal r = refused(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
+    assert_int_equal(
+        parsed(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s}}]", pairs.p).p, false)
+            .specs[0]
+            .labels.n,
+        4096);
+    struct api_refusal r =
+        refused(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
     assert_int_equal(r.status, 400);
     assert_true(str_ends(r.message, STR("more than 4096 pairs in one set")));
     for (int i = 0; i < 100; i++)

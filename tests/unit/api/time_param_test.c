@@ -1,9 +1,9 @@
 /* What go-openapi's strfmt makes of date-times, asked of version 0.27, and Prometheus of times and durations. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "api/time_param.h"
 
@@ -96,7 +96,8 @@ static void date_times_lie_within_the_years_0_to_9999(void **state)
         struct wire_time t = { 7, 7 };
         int32_t offset_s = 7;
         struct err err = { 0 };
-        assert_int_equal(api_datetime_parse(str_c(cases[i].text), &t, &offset_s, &err), cases[i].s != 1);
+        assert_int_equal(api_datetime_parse(str_c(cases[i].text), &t, &offset_s, &err),
+                         cases[i].s != 1);
         if (cases[i].s == 1) {
             assert_string_equal(err.text, "year outside of range [0,9999]");
             continue;
@@ -131,8 +132,8 @@ static void a_time_is_seconds_rounded_to_milliseconds_or_rfc_3339(void **state)
         { "-Inf", API_TIME_MIN },
         { "1970-01-01T01:00:01.9999+01:00", 1999 },
     };
-    static const char *const others[] = { "", "_", "_1", "1_", "1__0", "1_.5", "1._5",
-                                          "1 ", "1s", "1e999", "1970-01-01" };
+    static const char *const others[] = { "",     "_",  "_1", "1_",    "1__0",      "1_.5",
+                                          "1._5", "1 ", "1s", "1e999", "1970-01-01" };
     wall_ms ms;
     for (size_t i = 0; i < ARRAY_LEN(times); i++) {
         ms = 7;
@@ -166,7 +167,8 @@ static void a_duration_is_seconds_that_fit_into_nanoseconds_or_has_units(void **
         { "1h1ms", 3600001, NULL },
         { "9223372036", 9223372036000, NULL },
         { "-9223372036", -9223372036000, NULL },
-        { "9223372036.854775808", -9223372036854, NULL }, /* 2^63 passes Prometheus's check, and wraps */
+        { "9223372036.854775808", -9223372036854,
+          NULL }, /* 2^63 passes Prometheus's check, and wraps */
         { "NaN", -9223372036854, NULL },
         { "9223372037", 0, "cannot parse \"9223372037\" to a valid duration. It overflows int64" },
         { "-Inf", 0, "cannot parse \"-Inf\" to a valid duration. It overflows int64" },

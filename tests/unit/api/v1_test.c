@@ -1,13 +1,13 @@
 /* The query API over a store in memory, request to document. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "api/v1.h"
-#include "storage/memory.h"
 #include "remote/receive.h"
+#include "storage/memory.h"
 
 #define NOW INT64_C(1700000000000)
 
@@ -24,7 +24,8 @@ static void put(struct appender *ap, const char *name, int64_t t, const struct s
 static struct storage *store(void)
 {
     const struct series_metadata total = { SERIES_COUNTER, STR(""), STR("Requests.") },
-                                 seconds = { SERIES_TYPE_HISTOGRAM, STR("seconds"), STR("Time \"it\" takes.") };
+                                 seconds = { SERIES_TYPE_HISTOGRAM, STR("seconds"),
+                                             STR("Time \"it\" takes.") };
     struct storage *st = memory_storage_new();
     struct appender *ap;
     struct err err = { 0 };
@@ -55,14 +56,17 @@ static void finish(struct api_call *c)
     (void)c;
 }
 
-static void check_as(struct api_v1 *v, const char *method, const char *path, const char *query, int status, const char *body)
+static void check_as(struct api_v1 *v, const char *method, const char *path, const char *query,
+                     int status, const char *body)
 {
     struct arena a;
     struct buf got = { 0 }, piece = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
     const struct http_request req = { .arena = &a, .method = str_c(method), .query = str_c(query) };
     struct http_response res = { 0 };
-    struct api_call c = { .req = &req, .res = &res, .v1 = v, .now = wire_time_from_ms(NOW), .finish = finish };
+    struct api_call c = {
+        .req = &req, .res = &res, .v1 = v, .now = wire_time_from_ms(NOW), .finish = finish
+    };
     http_request_params(&req, &c.params);
     api_v1_handle(&c, str_c(path));
     assert_int_equal(res.status, status);
@@ -80,19 +84,23 @@ static void check_as(struct api_v1 *v, const char *method, const char *path, con
     arena_deinit(&a);
 }
 
-static void check_of(struct api_v1 *v, const char *path, const char *query, int status, const char *body)
+static void check_of(struct api_v1 *v, const char *path, const char *query, int status,
+                     const char *body)
 {
     check_as(v, "GET", path, query, status, body);
 }
 
-static void check(struct storage *st, const char *path, const char *query, int status, const char *body)
+static void check(struct storage *st, const char *path, const char *query, int status,
+                  const char *body)
 {
     struct api_v1 v = { .storage = st, .local = st, .run = run_at_once };
     check_of(&v, path, query, status, body);
 }
 
 #define X "\"x_total\":[{\"type\":\"counter\",\"unit\":\"\",\"help\":\"Requests.\"}]"
-#define Y "\"y_seconds\":[{\"type\":\"histogram\",\"unit\":\"seconds\",\"help\":\"Time \\\"it\\\" takes.\"}]"
+#define Y                                                                                          \
+    "\"y_seconds\":[{\"type\":\"histogram\",\"unit\":\"seconds\",\"help\":\"Time \\\"it\\\" "      \
+    "takes.\"}]"
 #define OK(data) "{\"status\":\"success\",\"data\":" data "}"
 
 static void metadata_is_by_family_and_of_late(void **state)
@@ -111,8 +119,10 @@ static void a_ruler_has_neither_targets_nor_a_start_to_tell_of(void **state)
 {
     (void)state;
     struct storage *st = store(); /* and no scrape pools, no replay */
-    static const char *const paths[] = { "/targets", "/targets/metadata", "/targets/relabel_steps", "/scrape_pools", "/status/walreplay",
-                                         "/features" };
+    static const char *const paths[] = {
+        "/targets",      "/targets/metadata", "/targets/relabel_steps",
+        "/scrape_pools", "/status/walreplay", "/features"
+    };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         check(st, paths[i], "scrapePool=a&labels={}", 404, "404 page not found\n");
     struct api_v1 v = { .storage = st, .run = run_at_once };
@@ -126,7 +136,8 @@ static void series_stop_at_the_limit_and_say_so(void **state)
     struct storage *st = store();
     check(st, "/series", "match[]=x_total", 200, OK("[{\"__name__\":\"x_total\"}]"));
     check(st, "/series", "match[]={__name__=~\".%2B_total\"}&limit=1", 200,
-          "{\"status\":\"success\",\"data\":[{\"__name__\":\"old_total\"}],\"warnings\":[\"results truncated due to limit\"]}");
+          "{\"status\":\"success\",\"data\":[{\"__name__\":\"old_total\"}],\"warnings\":[\"results "
+          "truncated due to limit\"]}");
     memory_storage_free(st);
 }
 
@@ -138,26 +149,40 @@ static void odd_parameters_mean_what_they_mean_upstream(void **state)
     struct storage *st = store();
     struct api_v1 admin = { .storage = st, .run = run_at_once, .admin_enabled = true };
     check(st, "/query", "query=x_total&time=1700000000&lookback_delta=0", 200,
-          OK("{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"__name__\":\"x_total\"},\"value\":[1700000000,\"1\"]}]}"));
+          OK("{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"__name__\":\"x_total\"},"
+             "\"value\":[1700000000,\"1\"]}]}"));
     check(st, "/query", "query=1&timeout=0", 503,
-          "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in query execution\"}");
+          "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in query "
+          "execution\"}");
     check(st, "/query_range", "query=1&start=0&end=2&step=1.025", 200,
-          OK("{\"resultType\":\"matrix\",\"result\":[{\"metric\":{},\"values\":[[0,\"1\"],[1.024,\"1\"]]}]}"));
-    check(st, "/query", "query=1&time=1_0.5&timeout=1_0&lookback_delta=9.22e9", 200, OK("{\"resultType\":\"scalar\",\"result\":[10.5,\"1\"]}"));
-    check(st, "/query", "query=1&time=1.0005", 200, OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
-    check(st, "/query_range", "start=_1", 400, BAD("invalid parameter \\\"start\\\": cannot parse \\\"_1\\\" to a valid timestamp"));
-    check(st, "/query", "query=1&time=1&lookback_delta=NaN", 200, OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
-    check(st, "/query", "lookback_delta=x", 400, BAD("error parsing lookback delta duration: cannot parse \\\"x\\\" to a valid duration"));
+          OK("{\"resultType\":\"matrix\",\"result\":[{\"metric\":{},\"values\":[[0,\"1\"],[1.024,"
+             "\"1\"]]}]}"));
+    check(st, "/query", "query=1&time=1_0.5&timeout=1_0&lookback_delta=9.22e9", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[10.5,\"1\"]}"));
+    check(st, "/query", "query=1&time=1.0005", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
+    check(st, "/query_range", "start=_1", 400,
+          BAD("invalid parameter \\\"start\\\": cannot parse \\\"_1\\\" to a valid timestamp"));
+    check(st, "/query", "query=1&time=1&lookback_delta=NaN", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
+    check(st, "/query", "lookback_delta=x", 400,
+          BAD("error parsing lookback delta duration: cannot parse \\\"x\\\" to a valid duration"));
     check(st, "/query_exemplars", "query=1", 204, "");
     check(st, "/query_exemplars", "query=x_total", 200, OK("[]"));
-    check(st, "/query_exemplars", "query=x&start=2&end=1", 400, BAD("end timestamp must not be before start timestamp"));
-    check(st, "/labels", "match[]={}", 400, BAD("match[] must contain at least one non-empty matcher"));
+    check(st, "/query_exemplars", "query=x&start=2&end=1", 400,
+          BAD("end timestamp must not be before start timestamp"));
+    check(st, "/labels", "match[]={}", 400,
+          BAD("match[] must contain at least one non-empty matcher"));
     check(st, "/series", "match[]={}", 400,
-          BAD("invalid parameter \\\"match[]\\\": match[] must contain at least one non-empty matcher"));
-    check(st, "/rules", "type=\"a\"", 400, BAD("invalid parameter \\\"type\\\": not supported value \\\"\\\\\\\"a\\\\\\\"\\\""));
-    check(st, "/rules", "type=alert&x=%zz", 400, BAD("error parsing form values: invalid URL escape \\\"%zz\\\""));
+          BAD("invalid parameter \\\"match[]\\\": match[] must contain at least one non-empty "
+              "matcher"));
+    check(st, "/rules", "type=\"a\"", 400,
+          BAD("invalid parameter \\\"type\\\": not supported value \\\"\\\\\\\"a\\\\\\\"\\\""));
+    check(st, "/rules", "type=alert&x=%zz", 400,
+          BAD("error parsing form values: invalid URL escape \\\"%zz\\\""));
     check_as(&admin, "POST", "/admin/tsdb/snapshot", "skip_head=yes", 400,
-             BAD("invalid parameter \\\"skip_head\\\": unable to parse boolean: strconv.ParseBool: parsing \\\"yes\\\": invalid "
+             BAD("invalid parameter \\\"skip_head\\\": unable to parse boolean: strconv.ParseBool: "
+                 "parsing \\\"yes\\\": invalid "
                  "syntax"));
     memory_storage_free(st);
 }
@@ -176,20 +201,30 @@ static bool no_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *ou
 static void the_api_describes_what_it_serves(void **state)
 {
     (void)state;
-    static const struct { bool over_stores, rules; const char *has, *lacks; } cases[] = {
-        { false, false, "\n  /label/{name}/values:\n    get:\n      summary: Values of a label\n      parameters:\n"
+    static const struct {
+        bool over_stores, rules;
+        const char *has, *lacks;
+    } cases[] = {
+        { false, false,
+          "\n  /label/{name}/values:\n    get:\n      summary: Values of a label\n      "
+          "parameters:\n"
           "        - {name: 'name', in: path, required: true, schema: {type: string}}\n"
-          "        - {name: 'match[]', in: query, required: false, schema: {type: array, items: {type: string}}}\n", "\n  /stores:" },
+          "        - {name: 'match[]', in: query, required: false, schema: {type: array, items: "
+          "{type: string}}}\n",
+          "\n  /stores:" },
         { false, true, "\n  /rules/{namespace}/{group}:\n    get:\n", "\n  /stores:" },
         { true, false, "\n  /stores:", "\n  /scrape_pools:" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct api_v1 v = { .stores = cases[i].over_stores ? no_stores : NULL, .client_rules = cases[i].rules ? no_rules : NULL };
+        struct api_v1 v = { .stores = cases[i].over_stores ? no_stores : NULL,
+                            .client_rules = cases[i].rules ? no_rules : NULL };
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
         const struct http_request req = { .arena = &a, .method = STR("GET") };
         struct http_response res = { 0 };
-        struct api_call c = { .req = &req, .res = &res, .v1 = &v, .base = STR("/x/api/v1"), .finish = finish };
+        struct api_call c = {
+            .req = &req, .res = &res, .v1 = &v, .base = STR("/x/api/v1"), .finish = finish
+        };
         api_v1_handle(&c, STR("/openapi.yaml"));
         assert_true(str_contains(buf_view(&res.body), STR("servers: [{url: '/x/api/v1'}]")));
         assert_true(str_contains(buf_view(&res.body), str_c(cases[i].has)));
@@ -208,8 +243,8 @@ static void all_series_may_be_deleted_at_once(void **state)
     memory_storage_free(st);
 }
 
-static bool damaged_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **q,
-                            struct err *err)
+static bool damaged_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                            struct querier **q, struct err *err)
 {
     (void)st, (void)a, (void)mint, (void)maxt, (void)q;
     return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
@@ -220,7 +255,8 @@ static void a_damaged_block_is_an_execution_error(void **state)
     (void)state;
     static const struct storage_ops ops = { .querier = damaged_querier };
     struct storage damaged = { &ops };
-    const char *answer = "{\"status\":\"error\",\"errorType\":\"execution\",\"error\":\"block X: checksum mismatch\"}";
+    const char *answer = "{\"status\":\"error\",\"errorType\":\"execution\",\"error\":\"block X: "
+                         "checksum mismatch\"}";
     check(&damaged, "/query", "query=x", 422, answer);
     check(&damaged, "/series", "match[]=x", 422, answer);
     check(&damaged, "/labels", "", 422, answer);
@@ -233,11 +269,17 @@ static void requests_that_unpack_to_too_much_are_refused(void **state)
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     struct storage *st = memory_storage_new();
-    struct api_v1 v = { .storage = st, .run = run_at_once, .receive_enabled = true,
+    struct api_v1 v = { .storage = st,
+                        .run = run_at_once,
+                        .receive_enabled = true,
                         .receiver = receiver_new(&(struct receiver_options){ .storage = st }) };
-    const struct http_request req = { .arena = &a, .method = STR("POST"), .body = STR("\x80\xc2\xd7\x2f\x04xx") };
+    const struct http_request req = { .arena = &a,
+                                      .method = STR("POST"),
+                                      .body = STR("\x80\xc2\xd7\x2f\x04xx") };
     struct http_response res = { 0 };
-    struct api_call c = { .req = &req, .res = &res, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish };
+    struct api_call c = {
+        .req = &req, .res = &res, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
+    };
     api_v1_handle(&c, STR("/write"));
     assert_int_equal(res.status, 400);
     assert_true(str_contains(buf_view(&res.body), STR("limit")));
@@ -254,7 +296,8 @@ static void a_failed_reload_is_a_notification_until_one_succeeds(void **state)
     check_of(&v, "/notifications", "", 200, OK("[]"));
     atomic_store(&v.reload_failed_at, NOW + 500);
     check_of(&v, "/notifications", "", 200,
-             OK("[{\"text\":\"Configuration reload has failed.\",\"date\":\"2023-11-14T22:13:20.5Z\",\"active\":true}]"));
+             OK("[{\"text\":\"Configuration reload has "
+                "failed.\",\"date\":\"2023-11-14T22:13:20.5Z\",\"active\":true}]"));
     check_of(&v, "/notifications/live", "", 204, "");
 }
 
@@ -277,7 +320,8 @@ static void own_metrics_are_protobufs_in_json(void **state)
     static const double bounds[] = { 0.1, 1 };
     static const struct metric_desc rows[] = {
         { METRIC_COUNTER, 0, "x_total", "X.", "code=200", NULL, NULL, 0 },
-        { METRIC_HISTOGRAM, offsetof(__typeof__(stats), seconds), "y_seconds", "Y.", "", NULL, NULL, 0 },
+        { METRIC_HISTOGRAM, offsetof(__typeof__(stats), seconds), "y_seconds", "Y.", "", NULL, NULL,
+          0 },
     };
     struct api_v1 v = { .registry = metric_registry_new() };
     histogram_init(&stats.seconds, bounds, ARRAY_LEN(bounds));
@@ -285,12 +329,15 @@ static void own_metrics_are_protobufs_in_json(void **state)
     counter_add(&stats.n, 7);
     histogram_observe(&stats.seconds, 0.5);
     histogram_observe(&stats.seconds, 2);
-    check_of(&v, "/status/self_metrics", "metric_name_pattern=x.*", 200,
-             OK("[{\"name\":\"x_total\",\"help\":\"X.\",\"type\":\"COUNTER\",\"metric\":[{\"label\":"
-                "[{\"name\":\"code\",\"value\":\"200\"}],\"counter\":{\"value\":7}}]}]"));
+    check_of(
+        &v, "/status/self_metrics", "metric_name_pattern=x.*", 200,
+        OK("[{\"name\":\"x_total\",\"help\":\"X.\",\"type\":\"COUNTER\",\"metric\":[{\"label\":"
+           "[{\"name\":\"code\",\"value\":\"200\"}],\"counter\":{\"value\":7}}]}]"));
     check_of(&v, "/status/self_metrics", "metric_name_pattern=y_seconds", 200,
-             OK("[{\"name\":\"y_seconds\",\"help\":\"Y.\",\"type\":\"HISTOGRAM\",\"metric\":[{\"histogram\":{"
-                "\"sampleCount\":\"2\",\"sampleSum\":2.5,\"bucket\":[{\"cumulativeCount\":\"0\",\"upperBound\":0.1},"
+             OK("[{\"name\":\"y_seconds\",\"help\":\"Y.\",\"type\":\"HISTOGRAM\",\"metric\":[{"
+                "\"histogram\":{"
+                "\"sampleCount\":\"2\",\"sampleSum\":2.5,\"bucket\":[{\"cumulativeCount\":\"0\","
+                "\"upperBound\":0.1},"
                 "{\"cumulativeCount\":\"1\",\"upperBound\":1}]}}]}]"));
     metric_registry_free(v.registry);
 }
@@ -314,9 +361,13 @@ static void lists_count_among_what_queries_have_until_they_are_taken(void **stat
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
         struct api_v1 v = { .storage = st, .run = run_at_once, .budget.max_bytes = 30000000 };
-        const struct http_request req = { .arena = &a, .method = STR("GET"), .query = STR("match[]={__name__!=\"\"}") };
+        const struct http_request req = { .arena = &a,
+                                          .method = STR("GET"),
+                                          .query = STR("match[]={__name__!=\"\"}") };
         struct http_response untaken = { 0 };
-        struct api_call c = { .req = &req, .res = &untaken, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish };
+        struct api_call c = {
+            .req = &req, .res = &untaken, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
+        };
         http_request_params(&req, &c.params);
         api_v1_handle(&c, str_c(paths[i]));
         size_t held = v.budget.used_bytes;
@@ -324,7 +375,8 @@ static void lists_count_among_what_queries_have_until_they_are_taken(void **stat
         check_of(&v, paths[i], req.query.p, 422,
                  "{\"status\":\"error\",\"errorType\":\"execution\","
                  "\"error\":\"all queries together need more than 30000000 bytes of memory\"}");
-        check_of(&v, paths[i], "match[]=small", 200, i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
+        check_of(&v, paths[i], "match[]=small", 200,
+                 i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
         assert_int_equal(v.budget.used_bytes, held);
         untaken.pull_end(untaken.pull_arg);
         assert_int_equal(v.budget.used_bytes, 0);
@@ -347,7 +399,8 @@ static void selectors_that_find_nothing_stop_with_their_client_too(void **state)
     struct api_v1 v = { .storage = store(), .run = run_stopped };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         check_of(&v, paths[i], "match[]=none", 503,
-                 "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in query execution\"}");
+                 "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in "
+                 "query execution\"}");
     memory_storage_free(v.storage);
 }
 

@@ -38,7 +38,8 @@ static struct {
 static void put_alert(const struct alert_spec *spec)
 {
     struct dispatch_alert a = { .spec = spec };
-    alert_world_step(&w.world, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_world_step(&w.world, &(struct dispatch_event){
+                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
 static void put_alerts(const struct api_ask *q)
@@ -62,11 +63,13 @@ static bool apply(bool planned, struct silence_changes *changes)
 static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT], struct err *err)
 {
     struct silence_changes changes;
-    if (!apply(silence_store_set(w.world.silences, alert_world_wall(&w.world), spec, &w.ids, id, &changes, err),
+    if (!apply(silence_store_set(w.world.silences, alert_world_wall(&w.world), spec, &w.ids, id,
+                                 &changes, err),
                &changes))
         return false;
     if (!str_eq(spec->id, str_of(id, SILENCE_ID_TEXT)))
-        scenario_alias(arena_printf(scenario_arena(), "<s%d>", ++w.silences), str_of(id, SILENCE_ID_TEXT));
+        scenario_alias(arena_printf(scenario_arena(), "<s%d>", ++w.silences),
+                       str_of(id, SILENCE_ID_TEXT));
     return true;
 }
 
@@ -105,11 +108,13 @@ static bool answer(struct api_ask *q)
         break;
     case API_SILENCE_GET:
         q->silence = silence_store_get(w.world.silences, q->id);
-        return q->silence ? silence_retain(q->silence) != NULL : err_set(&q->err, ERR_NOT_FOUND, "silence not found");
+        return q->silence ? silence_retain(q->silence) != NULL
+                          : err_set(&q->err, ERR_NOT_FOUND, "silence not found");
     case API_SILENCE_SET:
         return set_silence(&q->silence_spec, q->id_out, &q->err);
     case API_SILENCE_EXPIRE:
-        return apply(silence_store_expire(w.world.silences, q->now, q->id, &changes, &q->err), &changes);
+        return apply(silence_store_expire(w.world.silences, q->now, q->id, &changes, &q->err),
+                     &changes);
     case API_NODES:
     case API_STATUS:
         q->cluster = w.cluster;
@@ -132,8 +137,10 @@ static void ask(void *arg, struct api_ask *q)
 {
     const struct api_call *c = q->user;
     (void)arg;
-    assert_int_equal(q->takes_long, str_starts(c->req->path, STR("/tocsin/")) && q->what != API_NODES);
-    q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails") : answer(q);
+    assert_int_equal(q->takes_long,
+                     str_starts(c->req->path, STR("/tocsin/")) && q->what != API_NODES);
+    q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
+                                            : answer(q);
     q->done(q);
 }
 
@@ -170,7 +177,8 @@ static struct labels named(struct str text)
     struct buf fp = { 0 };
     fingerprint_write(&fp, labels_fingerprint(ls));
     if (labels_has(ls, STR("n")))
-        scenario_alias(arena_printf(scenario_arena(), "<%.*s>", STR_ARG(labels_get(ls, STR("n")))), buf_view(&fp));
+        scenario_alias(arena_printf(scenario_arena(), "<%.*s>", STR_ARG(labels_get(ls, STR("n")))),
+                       buf_view(&fp));
     buf_deinit(&fp);
     return ls;
 }
@@ -192,8 +200,9 @@ static void alert(void)
                                .starts_offset_s = (int32_t)scenario_number("zone", 0) };
     for (int64_t i = 0; i < scenario_number("count", 1); i++) {
         struct str text = scenario_word(1);
-        spec.labels =
-            named(scenario_has("count") ? arena_printf(scenario_arena(), "%s,i=%lld", text.p, (long long)i) : text);
+        spec.labels = named(scenario_has("count")
+                                ? arena_printf(scenario_arena(), "%s,i=%lld", text.p, (long long)i)
+                                : text);
         put_alert(&spec);
     }
 }
@@ -210,8 +219,9 @@ static void silence(void)
                                  .created_by = STR("ann"),
                                  .comment = STR("why") };
     for (; scenario_word(spec.sets_count + 1).n; spec.sets_count++)
-        assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(spec.sets_count + 1),
-                                   &sets[spec.sets_count], NULL, &err));
+        assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8,
+                                   scenario_word(spec.sets_count + 1), &sets[spec.sets_count], NULL,
+                                   &err));
     for (int64_t i = 0; i < scenario_number("count", 1); i++)
         assert_true(set_silence(&spec, id, &err));
     while (spec.sets_count)
@@ -239,9 +249,10 @@ static void fail_question(void)
  * An exclamation mark says that it was sent as resolved. --numbered: each time it goes to RECEIVER[i]. */
 static void event(void)
 {
-    static const char *const kinds[HISTORY_KINDS] = { "firing",   "resolved",     "sent",   "refused",
-                                                      "silenced", "silence-over", "joined", "left",
-                                                      "muted",    "changed",      "due" };
+    static const char *const kinds[HISTORY_KINDS] = { "firing",  "resolved", "sent",
+                                                      "refused", "silenced", "silence-over",
+                                                      "joined",  "left",     "muted",
+                                                      "changed", "due" };
     struct history_event e = { .at = EPOCH_MS + scenario_ms(scenario_word(2)),
                                .labels = named(scenario_word(3)),
                                .receiver = scenario_option("to"),
@@ -253,7 +264,8 @@ static void event(void)
     struct buf list = { 0 };
     while (!str_eq(scenario_word(1), str_c(kinds[e.kind])))
         assert_true(++e.kind < HISTORY_KINDS);
-    for (struct str rest = scenario_option("list"), one; rest.n && str_split(&rest, ',', &one); e.count++) {
+    for (struct str rest = scenario_option("list"), one; rest.n && str_split(&rest, ',', &one);
+         e.count++) {
         uint64_t fp = 0;
         assert_true(num_parse_u64(str_sub(one, 0, FINGERPRINT_TEXT), 16, &fp));
         history_list_add(&list, fp, one.n > FINGERPRINT_TEXT);
@@ -265,7 +277,8 @@ static void event(void)
         e.group = STR("{}:{alertname=\"Down\"}");
     for (int64_t i = 0; i < scenario_number("times", 1); i++) {
         if (scenario_has("numbered"))
-            e.receiver = arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
+            e.receiver =
+                arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
         history_add(w.history, &e);
     }
     buf_deinit(&list);
@@ -281,7 +294,8 @@ static void name(void)
 static void logged(void)
 {
     w.logged[w.logged_count++] =
-        (struct api_logged){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)), !scenario_has("without") };
+        (struct api_logged){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)),
+                             !scenario_has("without") };
 }
 
 /* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--heard=] [--clock=] [--trouble=] */
@@ -309,8 +323,8 @@ static void cluster(void)
 {
     static const struct api_peer peers[] = { { STR_INIT("a"), STR_INIT("a:9094") },
                                              { STR_INIT("b"), STR_INIT("b:9094") } };
-    w.cluster =
-        (struct api_cluster){ STR("a"), STR("ready"), peers, ARRAY_LEN(peers), (size_t)scenario_number("failed", 0) };
+    w.cluster = (struct api_cluster){ STR("a"), STR("ready"), peers, ARRAY_LEN(peers),
+                                      (size_t)scenario_number("failed", 0) };
 }
 
 /* set [--classic] [--route-labels] */
@@ -328,7 +342,8 @@ static void rules(void)
 /* evaluate AT: since 1970, as the store's samples */
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage }, scenario_ms(scenario_word(1)));
+    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage },
+                         scenario_ms(scenario_word(1)));
 }
 
 static void counters(void)
@@ -363,7 +378,9 @@ static void begin(void)
     rng_seed(&w.ids, 2);
     w.history = history_new(0);
     w.cluster.status = STR("disabled");
-    w.api = (struct api){ .backend = { .ask = ask, .config = running_config, .started = { ALERT_WORLD_EPOCH - 60, 0 } },
+    w.api = (struct api){ .backend = { .ask = ask,
+                                       .config = running_config,
+                                       .started = { ALERT_WORLD_EPOCH - 60, 0 } },
                           .version = STR("0.34.0"),
                           .revision = STR("abc"),
                           .ack_max_age_ms = 600000,
@@ -389,24 +406,39 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        VISIT_VERBS(request),       { "get", request },
-        { "config", configure },    { "alert", alert },
-        { "silence", silence },     { "run", run },
-        { "later", later },         { "fail", fail_question },
-        { "event", event },         { "name", name },
-        { "logged", logged },       { "node", node },
-        { "cluster", cluster },     { "set", set },
-        { "rules", rules },         { "evaluate", evaluate },
-        { "counters", counters },   { "series", spy_store_series },
-        { "store", spy_store_set }, { "repeat", repeat },
+        VISIT_VERBS(request),
+        { "get", request },
+        { "config", configure },
+        { "alert", alert },
+        { "silence", silence },
+        { "run", run },
+        { "later", later },
+        { "fail", fail_question },
+        { "event", event },
+        { "name", name },
+        { "logged", logged },
+        { "node", node },
+        { "cluster", cluster },
+        { "set", set },
+        { "rules", rules },
+        { "evaluate", evaluate },
+        { "counters", counters },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { "repeat", repeat },
         { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/api/v2.scn",           "tests/unit/api/v2_alerts.scn",
-        "tests/unit/api/v2_silences.scn",  "tests/unit/api/v2_summary.scn",
-        "tests/unit/api/v2_counts.scn",    "tests/unit/api/v2_events.scn",
-        "tests/unit/api/v2_cluster.scn",   "tests/unit/api/v2_why.scn",
-        "tests/unit/api/v2_why_rules.scn", "tests/unit/api/v2_acks.scn",
+        "tests/unit/api/v2.scn",
+        "tests/unit/api/v2_alerts.scn",
+        "tests/unit/api/v2_silences.scn",
+        "tests/unit/api/v2_summary.scn",
+        "tests/unit/api/v2_counts.scn",
+        "tests/unit/api/v2_events.scn",
+        "tests/unit/api/v2_cluster.scn",
+        "tests/unit/api/v2_why.scn",
+        "tests/unit/api/v2_why_rules.scn",
+        "tests/unit/api/v2_acks.scn",
         NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);

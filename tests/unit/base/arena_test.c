@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/arena.h"
 #include "lib/alloc_count.h"
@@ -140,7 +140,8 @@ static void large_requests_get_their_own_block(void **state)
     *small = 2;
 
     /* The allocations do not overlap, and the large one does not inflate later blocks. */
-    assert_true((uintptr_t)small >= (uintptr_t)large + large_bytes || (uintptr_t)small + 16 <= (uintptr_t)large);
+    assert_true((uintptr_t)small >= (uintptr_t)large + large_bytes ||
+                (uintptr_t)small + 16 <= (uintptr_t)large);
     assert_int_equal(large[large_bytes - 1], 1);
     assert_int_equal(a.used_bytes, large_bytes + 16);
     assert_true(a.block_bytes < large_bytes);
@@ -229,7 +230,8 @@ static void a_text_takes_its_bytes_and_a_nul_rounded_up(void **state)
     for (size_t n = 15; n <= 16; n++) {
         const struct str text = str_of("ABCDEFGHIJKLMNOPQ", n);
         const size_t each = n < 16 ? 16 : 32;
-        assert_string_equal(arena_lower(&a, text).p, n < 16 ? "abcdefghijklmno" : "abcdefghijklmnop");
+        assert_string_equal(arena_lower(&a, text).p,
+                            n < 16 ? "abcdefghijklmno" : "abcdefghijklmnop");
         assert_int_equal(strlen(arena_str(&a, text).p), n);
         assert_int_equal(strlen(arena_concat(&a, &text, 1).p), n);
         assert_int_equal(strlen(arena_printf(&a, "%.*s", STR_ARG(text)).p), n);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/base64.h"
 #include "base/mem.h"
@@ -11,8 +11,12 @@
 static void rfc_4648_vectors_hold(void **state)
 {
     (void)state;
-    static const char *const pairs[][2] = { { "", "" },         { "f", "Zg==" },         { "fo", "Zm8=" },
-                                            { "foo", "Zm9v" },  { "foob", "Zm9vYg==" },  { "fooba", "Zm9vYmE=" },
+    static const char *const pairs[][2] = { { "", "" },
+                                            { "f", "Zg==" },
+                                            { "fo", "Zm8=" },
+                                            { "foo", "Zm9v" },
+                                            { "foob", "Zm9vYg==" },
+                                            { "fooba", "Zm9vYmE=" },
                                             { "foobar", "Zm9vYmFy" } };
     for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
         struct buf b = { 0 };
@@ -60,11 +64,21 @@ static void decoding_is_as_strict_as_gos(void **state)
         enum base64_shape shape;
         bool ok;
     } cases[] = {
-        { "Zm9v\r\nYg=\n=\n", BASE64_STD, true }, { "Zg", BASE64_STD, false },     { "Zg=", BASE64_STD, false },
-        { "Zg==x", BASE64_STD, false },           { "Zg===", BASE64_STD, false },  { "Z", BASE64_STD_RAW, false },
-        { "Zg", BASE64_STD_RAW, true },           { "Zg==", BASE64_STD_RAW, false }, { "Zm9v ", BASE64_STD, false },
-        { "Zm-v", BASE64_STD, false },            { "Zm-v", BASE64_URL, true },    { "=", BASE64_STD, false },
-        { "====", BASE64_STD, false },            { "Z===", BASE64_STD, false },   { "Zh==", BASE64_STD, true },
+        { "Zm9v\r\nYg=\n=\n", BASE64_STD, true },
+        { "Zg", BASE64_STD, false },
+        { "Zg=", BASE64_STD, false },
+        { "Zg==x", BASE64_STD, false },
+        { "Zg===", BASE64_STD, false },
+        { "Z", BASE64_STD_RAW, false },
+        { "Zg", BASE64_STD_RAW, true },
+        { "Zg==", BASE64_STD_RAW, false },
+        { "Zm9v ", BASE64_STD, false },
+        { "Zm-v", BASE64_STD, false },
+        { "Zm-v", BASE64_URL, true },
+        { "=", BASE64_STD, false },
+        { "====", BASE64_STD, false },
+        { "Z===", BASE64_STD, false },
+        { "Zh==", BASE64_STD, true },
         { "Zm9v====", BASE64_STD, false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -103,10 +117,18 @@ static void a_fault_is_named_by_its_place_and_what_came_before_stays(void **stat
         size_t at;
         const char *decoded;
     } cases[] = {
-        { "\nZm9v", BASE64_STD, STR_NPOS, "foo" }, { "Zm9vZ", BASE64_STD, 4, "foo" },  { "Zm9vZg", BASE64_STD, 4, "foof" },
-        { "Zm9vZ", BASE64_STD_RAW, 4, "foo" },     { "Zm9v!", BASE64_STD, 4, "foo" },  { "Z=", BASE64_STD, 1, "" },
-        { "Zg=", BASE64_STD, 3, "f" },             { "Zg=x", BASE64_STD, 2, "f" },     { "Zg!=", BASE64_STD, 2, "f" },
-        { "Zg==\nx", BASE64_STD, 5, "f" },         { "Zm8==", BASE64_URL, 4, "fo" },   { "Zm8=", BASE64_URL_RAW, 3, "fo" },
+        { "\nZm9v", BASE64_STD, STR_NPOS, "foo" },
+        { "Zm9vZ", BASE64_STD, 4, "foo" },
+        { "Zm9vZg", BASE64_STD, 4, "foof" },
+        { "Zm9vZ", BASE64_STD_RAW, 4, "foo" },
+        { "Zm9v!", BASE64_STD, 4, "foo" },
+        { "Z=", BASE64_STD, 1, "" },
+        { "Zg=", BASE64_STD, 3, "f" },
+        { "Zg=x", BASE64_STD, 2, "f" },
+        { "Zg!=", BASE64_STD, 2, "f" },
+        { "Zg==\nx", BASE64_STD, 5, "f" },
+        { "Zm8==", BASE64_URL, 4, "fo" },
+        { "Zm8=", BASE64_URL_RAW, 3, "fo" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf b = { 0 };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -161,12 +161,15 @@ static void any_mix_of_appends_agrees_with_an_array_up_to_the_limit(void **state
     struct rng rng;
     rng_seed(&rng, 1);
     for (int round = 0; round < 400; round++) {
-        struct buf b = { .limit_bytes = round % 4 ? 1 + (size_t)rng_below(&rng, round % 2 ? 80 : 900) : 0 };
+        struct buf b = { .limit_bytes =
+                             round % 4 ? 1 + (size_t)rng_below(&rng, round % 2 ? 80 : 900) : 0 };
         size_t n = 0;
         bool overflow = false;
         while (n + sizeof piece < sizeof want && rng_below(&rng, 40)) {
             const uint64_t how = rng_below(&rng, 6);
-            size_t more = how == 0 ? 1 : (size_t)(rng_below(&rng, 8) ? rng_below(&rng, 6) : 254 + rng_below(&rng, 4));
+            size_t more = how == 0 ? 1
+                                   : (size_t)(rng_below(&rng, 8) ? rng_below(&rng, 6)
+                                                                 : 254 + rng_below(&rng, 4));
             memset(piece, 'a' + (int)(n % 26), sizeof piece);
             if (how == 0)
                 buf_byte(&b, piece[0]);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
@@ -24,7 +24,8 @@ static void civil_dates_agree_with_a_day_by_day_walk(void **state)
     for (int64_t d = -135140; year < 2401; d++) {
         struct civil c;
         civil_from_unix(d * 86400 + 3723, 5, 0, &c);
-        if (c.year != year || c.month != month || c.day != day || c.weekday != weekday || c.yearday != yearday)
+        if (c.year != year || c.month != month || c.day != day || c.weekday != weekday ||
+            c.yearday != yearday)
             fail_msg("day %lld", (long long)d);
         assert_int_equal(c.hour * 3600 + c.minute * 60 + c.second, 3723);
         assert_true(civil_to_unix(&c) == d * 86400 + 3723);
@@ -70,9 +71,12 @@ static void rfc3339_is_written_as_go_does(void **state)
 {
     (void)state;
     assert_string_equal(nano((struct wire_time){ 0, 0 }, 0), "1970-01-01T00:00:00Z");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 678000000 }, 0), "2026-01-02T03:04:05.678Z");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 1 }, 3600), "2026-01-02T04:04:05.000000001+01:00");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 120000000 }, -12600), "2026-01-01T23:34:05.12-03:30");
+    assert_string_equal(nano((struct wire_time){ 1767323045, 678000000 }, 0),
+                        "2026-01-02T03:04:05.678Z");
+    assert_string_equal(nano((struct wire_time){ 1767323045, 1 }, 3600),
+                        "2026-01-02T04:04:05.000000001+01:00");
+    assert_string_equal(nano((struct wire_time){ 1767323045, 120000000 }, -12600),
+                        "2026-01-01T23:34:05.12-03:30");
     assert_string_equal(nano(WIRE_TIME_ZERO, 0), "0001-01-01T00:00:00Z");
     /* What is read as 24:60 would be 25:00 in Go's own hand, and nobody reads that. */
     assert_string_equal(nano((struct wire_time){ 90000, 0 }, -90000), "1970-01-01T00:00:00-24:60");
@@ -152,7 +156,8 @@ static void arithmetic_is_inverse(void **state)
     struct rng rng;
     rng_seed(&rng, 6);
     for (int i = 0; i < 10000; i++) {
-        struct wire_time t = { (int64_t)rng_below(&rng, 8000000000) - 4000000000, (int32_t)rng_below(&rng, 1000000000) };
+        struct wire_time t = { (int64_t)rng_below(&rng, 8000000000) - 4000000000,
+                               (int32_t)rng_below(&rng, 1000000000) };
         int64_t ns = (int64_t)rng_u64(&rng) >> rng_below(&rng, 40);
         struct wire_time u = wire_time_add_ns(t, ns);
         assert_true(u.ns >= 0 && u.ns < 1000000000);
@@ -215,7 +220,8 @@ static void months_are_as_long_as_the_calendar_says(void **state)
         for (int month = 1; month <= 12; month++) {
             const struct civil first = { .year = year, .month = month, .day = 1 };
             const struct civil next = { .year = year, .month = month + 1, .day = 1 };
-            assert_int_equal(days_in_month(year, month) * 86400, civil_to_unix(&next) - civil_to_unix(&first));
+            assert_int_equal(days_in_month(year, month) * 86400,
+                             civil_to_unix(&next) - civil_to_unix(&first));
         }
 }
 

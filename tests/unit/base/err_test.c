@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/err.h"
 #include "base/utf8.h"
@@ -80,7 +80,9 @@ static void only_a_rune_that_does_not_fit_is_dropped(void **state)
         for (size_t room = 0; room <= 5; room++) {
             struct err set, wrapped;
             const int before = ERR_TEXT_MAX - 1 - (int)room;
-            const size_t want = (size_t)before + (room < size ? 0 : room < 2 * size ? size : 2 * size);
+            const size_t want = (size_t)before + (room < size       ? 0
+                                                  : room < 2 * size ? size
+                                                                    : 2 * size);
             err_set(&set, ERR_IO, "%*s%s%s", before, "", runes[size - 1], runes[size - 1]);
             err_set(&wrapped, ERR_IO, "%s%s", runes[size - 1], runes[size - 1]);
             err_wrap(&wrapped, "%*s", before - 2, "");
@@ -92,8 +94,11 @@ static void only_a_rune_that_does_not_fit_is_dropped(void **state)
 static void an_errno_has_its_code_and_needs_no_prefix(void **state)
 {
     (void)state;
-    static const int cases[][2] = { { EDQUOT, ERR_LIMIT },      { EFBIG, ERR_LIMIT },        { EEXIST, ERR_CONFLICT },
-                                    { ETIMEDOUT, ERR_TIMEOUT }, { ECANCELED, ERR_CANCELLED } };
+    static const int cases[][2] = { { EDQUOT, ERR_LIMIT },
+                                    { EFBIG, ERR_LIMIT },
+                                    { EEXIST, ERR_CONFLICT },
+                                    { ETIMEDOUT, ERR_TIMEOUT },
+                                    { ECANCELED, ERR_CANCELLED } };
     struct err err, copy = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         err_errno(&err, cases[i][0], "%s", "");

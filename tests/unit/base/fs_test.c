@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/fs.h"
 #include "lib/memfs.h"
@@ -151,7 +151,9 @@ static void a_file_is_locked_once(void **state)
 static void a_path_is_a_folder_and_a_name(void **state)
 {
     (void)state;
-    static const char *const cases[][3] = { { "a/b/c", "a/b", "c" }, { "c", ".", "c" }, { "/c", "/", "c" }, { "a/", "a", "" } };
+    static const char *const cases[][3] = {
+        { "a/b/c", "a/b", "c" }, { "c", ".", "c" }, { "/c", "/", "c" }, { "a/", "a", "" }
+    };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         assert_true(str_eq(fs_dir_of(str_c(cases[i][0])), str_c(cases[i][1])));
         assert_true(str_eq(fs_name_of(str_c(cases[i][0])), str_c(cases[i][2])));
@@ -208,7 +210,8 @@ static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **st
         struct err err = { 0 };
         for (size_t i = 0; i <= depth; i++)
             buf_c(&path, i ? "/d" : "d");
-        assert_true(fs_mkdir_all(memfs_fs(m), STR_EMPTY, &err) && fs_mkdir_all(memfs_fs(m), buf_view(&path), &err));
+        assert_true(fs_mkdir_all(memfs_fs(m), STR_EMPTY, &err) &&
+                    fs_mkdir_all(memfs_fs(m), buf_view(&path), &err));
         memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
         assert_false(fs_mkdir_all(memfs_fs(m), STR("e/f"), &err));
         memfs_set_faults(m, NULL);
@@ -220,9 +223,11 @@ static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **st
     }
 }
 
-static bool (*real_read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err);
+static bool (*real_read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
+                         size_t *got, struct err *err);
 
-static bool read_once(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool read_once(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
+                      struct err *err)
 {
     return at == 0 ? real_read(fs, f, at, p, n, got, err) : err_set(err, ERR_IO, "bad sector");
 }
@@ -261,7 +266,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_path_is_a_folder_and_a_name),
         cmocka_unit_test_setup_teardown(a_file_is_read_whole, setup, teardown),
-        cmocka_unit_test_setup_teardown(reading_past_the_limit_fails_and_leaves_the_buffer, setup, teardown),
+        cmocka_unit_test_setup_teardown(reading_past_the_limit_fails_and_leaves_the_buffer, setup,
+                                        teardown),
         cmocka_unit_test(replacing_is_all_or_nothing_at_every_cut),
         cmocka_unit_test_setup_teardown(a_full_disk_keeps_the_old_file, setup, teardown),
         cmocka_unit_test_setup_teardown(trees_are_made_and_removed, setup, teardown),

@@ -15,7 +15,8 @@ static enum go_duration_fault read_exactly(const char *text, bool long_units, in
 {
     struct str unit;
     char *exact = mem_dup(text, strlen(text));
-    enum go_duration_fault fault = go_duration_read(str_of(exact, strlen(text)), long_units, ns, &unit);
+    enum go_duration_fault fault =
+        go_duration_read(str_of(exact, strlen(text)), long_units, ns, &unit);
     mem_free(exact);
     return fault;
 }
@@ -84,8 +85,18 @@ static void every_unit_has_its_length_and_fractions_are_cut(void **state)
 static void faults_are_told_apart(void **state)
 {
     static const char *const invalid[] = {
-        "", "+", "-", "s", ".s", "1s.", "9223372036854775808ns", "-9223372036854775809x", "99999999999999999999ns",
-        "18446744074s", "-9223372036.9s", "-9223372036854775808ns1ns",
+        "",
+        "+",
+        "-",
+        "s",
+        ".s",
+        "1s.",
+        "9223372036854775808ns",
+        "-9223372036854775809x",
+        "99999999999999999999ns",
+        "18446744074s",
+        "-9223372036.9s",
+        "-9223372036854775808ns1ns",
     };
     struct str unit;
     int64_t ns;

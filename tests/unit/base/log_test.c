@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/log.h"
 #include "base/mem.h"
@@ -49,21 +49,40 @@ static void text_is_slogs(void **state)
 {
     (void)state;
     log_configure(LOG_DEBUG, LOG_LOGFMT);
-    log_write(LOG_INFO, "src/app/main.c", 12, "Listening on", (const struct log_field[]){ LOG_CSTR("address", ":9093") }, 1);
-    assert_string_equal(written(), "time=2026-01-02T03:04:05.678Z level=INFO source=main.c:12 msg=\"Listening on\" "
-                                   "address=:9093\n");
+    log_write(LOG_INFO, "src/app/main.c", 12, "Listening on",
+              (const struct log_field[]){ LOG_CSTR("address", ":9093") }, 1);
+    assert_string_equal(
+        written(), "time=2026-01-02T03:04:05.678Z level=INFO source=main.c:12 msg=\"Listening on\" "
+                   "address=:9093\n");
     const struct log_field fields[] = {
-        LOG_CSTR("empty", ""),       LOG_CSTR("eq", "a=b"),   LOG_CSTR("quote", "a\"b"), LOG_CSTR("slash", "a\\b"),
-        LOG_CSTR("nl", "a\nb"),      LOG_CSTR("uni", "é"),    LOG_CSTR("nbsp", "\xc2\xa0"), LOG_CSTR("bad", "\xff"),
-        LOG_INT("i", -5),            LOG_F64("f", 1.5),       LOG_F64("inf", HUGE_VAL),  LOG_BOOL("b", true),
-        LOG_DUR("d", 90061001),      LOG_DUR("ms", 250),      LOG_DUR("z", 0),           LOG_DUR("n", -1500),
-        LOG_TIME("t", ((struct wire_time){ 0, 5000000 })), LOG_DUR("h", 3600000), LOG_CSTR("del", "\x7f"),
+        LOG_CSTR("empty", ""),
+        LOG_CSTR("eq", "a=b"),
+        LOG_CSTR("quote", "a\"b"),
+        LOG_CSTR("slash", "a\\b"),
+        LOG_CSTR("nl", "a\nb"),
+        LOG_CSTR("uni", "é"),
+        LOG_CSTR("nbsp", "\xc2\xa0"),
+        LOG_CSTR("bad", "\xff"),
+        LOG_INT("i", -5),
+        LOG_F64("f", 1.5),
+        LOG_F64("inf", HUGE_VAL),
+        LOG_BOOL("b", true),
+        LOG_DUR("d", 90061001),
+        LOG_DUR("ms", 250),
+        LOG_DUR("z", 0),
+        LOG_DUR("n", -1500),
+        LOG_TIME("t", ((struct wire_time){ 0, 5000000 })),
+        LOG_DUR("h", 3600000),
+        LOG_CSTR("del", "\x7f"),
     };
     log_write(LOG_WARN, "x.c", 1, "m", fields, ARRAY_LEN(fields));
-    assert_string_equal(written(),
-                        "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m empty=\"\" eq=\"a=b\" "
-                        "quote=\"a\\\"b\" slash=a\\b nl=\"a\\nb\" uni=é nbsp=\"\\u00a0\" bad=\"\\xff\" i=-5 f=1.5 inf=+Inf "
-                        "b=true d=25h1m1.001s ms=250ms z=0s n=-1.5s t=1970-01-01T00:00:00.005Z h=1h0m0s del=\x7f\n");
+    assert_string_equal(
+        written(),
+        "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m empty=\"\" eq=\"a=b\" "
+        "quote=\"a\\\"b\" slash=a\\b nl=\"a\\nb\" uni=é nbsp=\"\\u00a0\" bad=\"\\xff\" i=-5 f=1.5 "
+        "inf=+Inf "
+        "b=true d=25h1m1.001s ms=250ms z=0s n=-1.5s t=1970-01-01T00:00:00.005Z h=1h0m0s "
+        "del=\x7f\n");
 }
 
 static void json_is_slogs(void **state)
@@ -71,14 +90,20 @@ static void json_is_slogs(void **state)
     (void)state;
     log_configure(LOG_DEBUG, LOG_JSON);
     const struct log_field fields[] = {
-        LOG_CSTR("s", "a\"\\\n\x01<é\xe2\x80\xa8\xff"), LOG_INT("i", 7), LOG_F64("f", 1e-7), LOG_F64("nan", (double)NAN),
-        LOG_BOOL("b", false), LOG_DUR("d", 1500), LOG_TIME("t", ((struct wire_time){ 0, 5 })),
+        LOG_CSTR("s", "a\"\\\n\x01<é\xe2\x80\xa8\xff"),
+        LOG_INT("i", 7),
+        LOG_F64("f", 1e-7),
+        LOG_F64("nan", (double)NAN),
+        LOG_BOOL("b", false),
+        LOG_DUR("d", 1500),
+        LOG_TIME("t", ((struct wire_time){ 0, 5 })),
     };
     log_write(LOG_ERROR, "x.c", 1, "m n", fields, ARRAY_LEN(fields));
-    assert_string_equal(written(),
-                        "{\"time\":\"2026-01-02T03:04:05.678901234Z\",\"level\":\"ERROR\",\"source\":\"x.c:1\",\"msg\":\"m "
-                        "n\",\"s\":\"a\\\"\\\\\\n\\u0001<é\\u2028\\ufffd\",\"i\":7,\"f\":1e-7,\"nan\":\"NaN\",\"b\":false,"
-                        "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
+    assert_string_equal(written(), "{\"time\":\"2026-01-02T03:04:05.678901234Z\",\"level\":"
+                                   "\"ERROR\",\"source\":\"x.c:1\",\"msg\":\"m "
+                                   "n\",\"s\":\"a\\\"\\\\\\n\\u0001<é\\u2028\\ufffd\",\"i\":7,"
+                                   "\"f\":1e-7,\"nan\":\"NaN\",\"b\":false,"
+                                   "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
 }
 
 static void levels_below_the_set_one_are_not_evaluated(void **state)
@@ -114,7 +139,8 @@ static void a_line_is_bounded_and_stays_whole(void **state)
         const char *got = written();
         size_t n = strlen(got);
         assert_true(n < 16384);
-        assert_string_equal(got + n - (format == LOG_JSON ? 11 : 8), format == LOG_JSON ? ",\"last\":1}\n" : " last=1\n");
+        assert_string_equal(got + n - (format == LOG_JSON ? 11 : 8),
+                            format == LOG_JSON ? ",\"last\":1}\n" : " last=1\n");
     }
     mem_free(text);
 }
@@ -149,11 +175,13 @@ static void the_journal_is_told_priorities(void **state)
     struct stat st;
     char stream[64];
     assert_int_equal(fstat(pipe_fds[1], &st), 0);
-    snprintf(stream, sizeof stream, "%llu:%llu", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
+    snprintf(stream, sizeof stream, "%llu:%llu", (unsigned long long)st.st_dev,
+             (unsigned long long)st.st_ino);
     setenv("JOURNAL_STREAM", stream, 1);
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(), "<4>time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
+    assert_string_equal(written(),
+                        "<4>time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
     setenv("JOURNAL_STREAM", "1:2", 1); /* somebody else's: ours was redirected */
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
@@ -225,11 +253,13 @@ static void a_value_is_cut_at_4096_bytes_between_runes(void **state)
     for (size_t before = 4091; before <= 4096; before++) {
         memset(text, 'x', sizeof text);
         memcpy(text + before, "\U0001F600", 4);
-        assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, sizeof text)))), before <= 4092 ? 4096 : before);
+        assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, sizeof text)))),
+                         before <= 4092 ? 4096 : before);
     }
     memset(text, 0x80, sizeof text); /* no rune is longer than four */
     memset(text, 'x', 4090);
-    assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, 4097)))), 4090 + strlen("\"\\x80\\x80\""));
+    assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, 4097)))),
+                     4090 + strlen("\"\\x80\\x80\""));
 }
 
 static void a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib(void **state)
@@ -241,7 +271,8 @@ static void a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib(voi
     log_configure(LOG_DEBUG, LOG_JSON);
     for (size_t n = 3900; n <= sizeof text; n++) {
         const struct log_field full = LOG_STR("k", str_of(text, sizeof text));
-        log_write(LOG_INFO, "x.c", 1, "m", (struct log_field[]){ full, full, full, LOG_STR("k", str_of(text, n)) }, 4);
+        log_write(LOG_INFO, "x.c", 1, "m",
+                  (struct log_field[]){ full, full, full, LOG_STR("k", str_of(text, n)) }, 4);
         assert_true(str_ends(str_c(written()), STR("x\"}\n")));
         longest = strlen(line) > longest ? strlen(line) : longest;
     }
@@ -282,8 +313,10 @@ ssize_t write(int fd, const void *p, size_t n)
 static void a_write_goes_on_where_it_was_cut_unless_nothing_is_taken(void **state)
 {
     (void)state;
-    static const char *const cases[][2] = { { "i1i9", "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n" },
-                                            { "40", "time" } };
+    static const char *const cases[][2] = {
+        { "i1i9", "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n" },
+        { "40", "time" }
+    };
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         mishaps = cases[i][0];
@@ -299,7 +332,8 @@ static void lines_of_thanos_begin_otherwise(void **state)
     log_as_go_kit();
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     log_write(LOG_WARN, "a/x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(), "ts=2026-01-02T03:04:05.678901234Z caller=x.c:1 level=warn msg=m\n");
+    assert_string_equal(written(),
+                        "ts=2026-01-02T03:04:05.678901234Z caller=x.c:1 level=warn msg=m\n");
 }
 
 int main(void)

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/map.h"
 #include "base/mem.h"
@@ -126,7 +126,8 @@ static void a_table_doubles_when_it_would_be_more_than_three_quarters_full(void 
             capacity *= i == capacity / 4 * 3 ? 2 : 1;
             map_put(&m, key_of(i), &m);
             map64_put(&m64, i, &m);
-            assert_true(m.capacity == capacity && m64.capacity == capacity && m.count == i + 1 && m64.count == i + 1);
+            assert_true(m.capacity == capacity && m64.capacity == capacity && m.count == i + 1 &&
+                        m64.count == i + 1);
         }
         map_reset(&m);
         map64_reset(&m64);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
@@ -110,7 +110,8 @@ static int by_byte(const void *a, const void *b)
     return *(const char *)a - *(const char *)b;
 }
 
-static void arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest(void **state)
+static void arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest(
+    void **state)
 {
     (void)state;
     char two[] = "ba";
@@ -132,7 +133,8 @@ int main(void)
         cmocka_unit_test(what_does_not_fit_ends_the_process),
         cmocka_unit_test(what_fits_is_narrowed),
         cmocka_unit_test(a_stopwatch_never_runs_backwards),
-        cmocka_unit_test(arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest),
+        cmocka_unit_test(
+            arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/metric_of_process.h"
 #include "lib/metrics_seen.h"
@@ -11,7 +11,8 @@ static const double bounds[] = { 1, 10 };
 static struct counter knocks;
 static struct metric_vec *waits;
 METRIC_OF_PROCESS(COUNTER, knocks, "knocks_total", "Knocks.");
-METRIC_OF_PROCESS(HISTOGRAM, waits, "wait_seconds", "Waits.", .vec_labels = "door", .bounds = bounds, .bounds_count = ARRAY_LEN(bounds));
+METRIC_OF_PROCESS(HISTOGRAM, waits, "wait_seconds", "Waits.", .vec_labels = "door",
+                  .bounds = bounds, .bounds_count = ARRAY_LEN(bounds));
 
 static void what_is_declared_is_shown_without_being_handed_anywhere(void **state)
 {
@@ -26,6 +27,7 @@ static void what_is_declared_is_shown_without_being_handed_anywhere(void **state
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(what_is_declared_is_shown_without_being_handed_anywhere) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        what_is_declared_is_shown_without_being_handed_anywhere) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

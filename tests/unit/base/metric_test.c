@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -25,11 +25,14 @@ struct stats {
 
 static const struct metric_desc descs[] = {
     METRIC(COUNTER, struct stats, queries, "b_queries_total", "Queries."),
-    METRIC(GAUGE, struct stats, active, "c_silences", "Silences by state.", "state=active,version=v2"),
-    METRIC(GAUGE, struct stats, expired, "c_silences", "Silences by state.", "state=expired,version=v2"),
+    METRIC(GAUGE, struct stats, active, "c_silences", "Silences by state.",
+           "state=active,version=v2"),
+    METRIC(GAUGE, struct stats, expired, "c_silences", "Silences by state.",
+           "state=expired,version=v2"),
     METRIC(FCOUNTER, struct stats, seconds, "a_seconds_total", "Seconds."),
     METRIC(HISTOGRAM, struct stats, sizes, "d_sizes", "Sizes."),
-    METRIC_VEC(COUNTER, struct stats, failures, "e_failures_total", "Failures.", "integration,reason"),
+    METRIC_VEC(COUNTER, struct stats, failures, "e_failures_total", "Failures.",
+               "integration,reason"),
     METRIC_HIST_VEC(struct stats, latency, "f_latency", "Latency.", "integration", bounds),
 };
 
@@ -72,10 +75,13 @@ static void a_walk_lists_families_by_name(void **state)
     histogram_observe(&stats.sizes, 0.11);
     histogram_observe(&stats.sizes, 11);
     histogram_observe(&stats.sizes, (double)NAN);
-    struct counter *c = metric_vec_counter(stats.failures, (const struct str[]){ STR("webhook"), STR("other") });
+    struct counter *c =
+        metric_vec_counter(stats.failures, (const struct str[]){ STR("webhook"), STR("other") });
     counter_add(c, 7);
     metric_vec_counter(stats.failures, (const struct str[]){ STR("email"), STR("") });
-    assert_ptr_equal(metric_vec_counter(stats.failures, (const struct str[]){ STR("webhook"), STR("other") }), c);
+    assert_ptr_equal(
+        metric_vec_counter(stats.failures, (const struct str[]){ STR("webhook"), STR("other") }),
+        c);
     histogram_observe(metric_vec_histogram(stats.latency, (const struct str[]){ STR("x") }), 5);
     struct buf b = { 0 };
     metric_registry_walk(r, visit, &b);
@@ -116,16 +122,20 @@ static void children_stay_where_they_are_until_removed(void **state)
     (void)state;
     struct stats stats = { 0 };
     metric_stats_init(descs, ARRAY_LEN(descs), &stats);
-    struct counter *kept = metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") });
+    struct counter *kept =
+        metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") });
     counter_add(kept, 5);
     for (char a = 'a'; a <= 'z'; a++)
         metric_vec_counter(stats.failures, (const struct str[]){ str_of(&a, 1), STR("x") });
     metric_vec_remove(stats.failures, (const struct str[]){ STR("a"), STR("x") });
     metric_vec_remove(stats.failures, (const struct str[]){ STR("none"), STR("x") });
-    assert_ptr_equal(metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") }), kept);
+    assert_ptr_equal(metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") }),
+                     kept);
     assert_int_equal(counter_get(kept), 5);
     metric_vec_clear(stats.failures);
-    assert_int_equal(counter_get(metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") })), 0);
+    assert_int_equal(
+        counter_get(metric_vec_counter(stats.failures, (const struct str[]){ STR("m"), STR("m") })),
+        0);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &stats);
 }
 
@@ -136,7 +146,8 @@ static void *hammer(void *arg)
         counter_add_shared(&s->queries, 1);
         fcounter_add(&s->seconds, 1);
         histogram_observe(&s->sizes, 1);
-        counter_add_shared(metric_vec_counter(s->failures, (const struct str[]){ STR("a"), STR("b") }), 1);
+        counter_add_shared(
+            metric_vec_counter(s->failures, (const struct str[]){ STR("a"), STR("b") }), 1);
     }
     return NULL;
 }
@@ -155,7 +166,9 @@ static void shared_values_lose_nothing(void **state)
     assert_int_equal(counter_get(&stats.queries), 40000);
     assert_true(fcounter_get(&stats.seconds) > 39999.5 && fcounter_get(&stats.seconds) < 40000.5);
     assert_int_equal(stats.sizes.buckets[1], 40000);
-    assert_int_equal(counter_get(metric_vec_counter(stats.failures, (const struct str[]){ STR("a"), STR("b") })), 40000);
+    assert_int_equal(
+        counter_get(metric_vec_counter(stats.failures, (const struct str[]){ STR("a"), STR("b") })),
+        40000);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &stats);
 }
 
@@ -163,7 +176,8 @@ static void summaries_know_their_quantiles(void **state)
 {
     (void)state;
     static const double quantiles[] = { 0.5, 0.99 };
-    static const struct metric_desc rows[] = { METRIC_QUANTILES(struct stats, sizes, "x", "X.", quantiles) };
+    static const struct metric_desc rows[] = { METRIC_QUANTILES(struct stats, sizes, "x", "X.",
+                                                                quantiles) };
     struct stats stats = { 0 };
     metric_stats_init(rows, 1, &stats);
     assert_true(isnan(histogram_quantile(&stats.sizes, 0.5)));
@@ -185,15 +199,20 @@ struct stopwatch stopwatch_start(void)
 static const double median[] = { 0.5 };
 static const struct metric_desc summaries[] = {
     METRIC_QUANTILES_VEC(struct stats, latency, "a", "A.", "name", median),
-    { .type = METRIC_SUMMARY, .offset = offsetof(struct stats, failures), .name = "b", .vec_labels = "name" },
+    { .type = METRIC_SUMMARY,
+      .offset = offsetof(struct stats, failures),
+      .name = "b",
+      .vec_labels = "name" },
 };
 
 static void a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two(void **state)
 {
     (void)state;
     static const double cases[][2] = {
-        { 1, 1.0625 },  { 1.124, 1.0625 },        { 1.125, 1.1875 },        { 3.99, 3.875 },         { 0x1.2p-30, 0x1.3p-30 },
-        { 0x1.fp-31, 0x1.1p-30 }, { 0, 0x1.1p-30 }, { -8, 0x1.1p-30 }, { 0x1p21, 0x1.1p21 }, { 0x1p22, 0x1.fp21 },
+        { 1, 1.0625 },        { 1.124, 1.0625 },        { 1.125, 1.1875 },
+        { 3.99, 3.875 },      { 0x1.2p-30, 0x1.3p-30 }, { 0x1.fp-31, 0x1.1p-30 },
+        { 0, 0x1.1p-30 },     { -8, 0x1.1p-30 },        { 0x1p21, 0x1.1p21 },
+        { 0x1p22, 0x1.fp21 },
     };
     struct stats stats = { 0 };
     metric_stats_init(summaries, ARRAY_LEN(summaries), &stats);
@@ -218,8 +237,13 @@ static void quantiles_are_of_two_windows_of_five_minutes(void **state)
         int64_t after_s;
         double observed, lowest, highest; /* 0: nothing */
     } steps[] = {
-        { 0, 0x1.1p-30, 0x1.1p-30, 0x1.1p-30 }, { 299, 17, 0x1.1p-30, 17 }, { 1, 34, 0x1.1p-30, 34 }, { 299, 0, 0x1.1p-30, 34 },
-        { 1, 68, 34, 68 },                      { 599, 136, 68, 136 },      { 600, 0, 0, 0 },
+        { 0, 0x1.1p-30, 0x1.1p-30, 0x1.1p-30 },
+        { 299, 17, 0x1.1p-30, 17 },
+        { 1, 34, 0x1.1p-30, 34 },
+        { 299, 0, 0x1.1p-30, 34 },
+        { 1, 68, 34, 68 },
+        { 599, 136, 68, 136 },
+        { 600, 0, 0, 0 },
     };
     struct stats stats = { 0 };
     now_s = 1000;
@@ -241,7 +265,11 @@ static void children_are_listed_in_order_whatever_comes_and_goes(void **state)
     (void)state;
     static const struct metric_desc rows[] = {
         METRIC_VEC(GAUGE, struct stats, failures, "g", "G.", "l"),
-        { .type = METRIC_HISTOGRAM, .offset = offsetof(struct stats, sizes), .name = "h", .bounds = bounds, .bounds_count = 2 },
+        { .type = METRIC_HISTOGRAM,
+          .offset = offsetof(struct stats, sizes),
+          .name = "h",
+          .bounds = bounds,
+          .bounds_count = 2 },
     };
     struct stats stats = { .sizes.buckets = { 9 } };
     struct metric_registry *r = metric_registry_new();

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/num.h"
 #include "base/rng.h"
@@ -55,7 +55,8 @@ static void shortest_forms_are_gos(void **state)
         { 2.2250738585072014e-308, "2.2250738585072014e-308", "2.2250738585072014e-308", NULL },
         { 1.7976931348623157e308, "1.7976931348623157e+308", "1.7976931348623157e+308", NULL },
         { 9007199254740992, "9.007199254740992e+15", "9.007199254740992e+15", "9007199254740992" },
-        { 0x1p-44, "5.684341886080802e-14", "5.684341886080802e-14", NULL }, /* a power of two: uneven interval */
+        { 0x1p-44, "5.684341886080802e-14", "5.684341886080802e-14",
+          NULL }, /* a power of two: uneven interval */
         { (double)NAN, "NaN", "NaN", "NaN" },
         { HUGE_VAL, "+Inf", "+Inf", "+Inf" },
         { -HUGE_VAL, "-Inf", "-Inf", "-Inf" },
@@ -91,9 +92,11 @@ static void json_floats_change_form_where_gos_encoder_does(void **state)
         double v;
         const char *want;
     } cases[] = {
-        { 0, "0" },        { 1e20, "100000000000000000000" }, { 1e21, "1e+21" }, { 1e-6, "0.000001" },
-        { 1e-7, "1e-7" },  { -1.5e-9, "-1.5e-9" },            { 1e-10, "1e-10" }, { 1e-100, "1e-100" },
-        { -0.0, "-0" },    { 3.14, "3.14" },
+        { 0, "0" },         { 1e20, "100000000000000000000" },
+        { 1e21, "1e+21" },  { 1e-6, "0.000001" },
+        { 1e-7, "1e-7" },   { -1.5e-9, "-1.5e-9" },
+        { 1e-10, "1e-10" }, { 1e-100, "1e-100" },
+        { -0.0, "-0" },     { 3.14, "3.14" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf b = { 0 };
@@ -108,7 +111,8 @@ static void plain_is_f_in_the_middle_and_e_outside(void **state)
     (void)state;
     struct rng rng;
     rng_seed(&rng, 12);
-    static const double edges[] = { 0, -0.0, 1, -1, 0.1, 1e-6, 9.99e-7, 1e15, 1e15 - 1, 1e15 + 0.5, 1e20, 1e21, 5e-324, 123456.5 };
+    static const double edges[] = { 0,    -0.0,     1,          -1,   0.1,  1e-6,   9.99e-7,
+                                    1e15, 1e15 - 1, 1e15 + 0.5, 1e20, 1e21, 5e-324, 123456.5 };
     for (size_t i = 0; i < 40000; i++) {
         double v = i < ARRAY_LEN(edges) ? edges[i] : double_of(rng_u64(&rng));
         if (i >= ARRAY_LEN(edges) && i % 2)
@@ -126,7 +130,8 @@ static void plain_is_f_in_the_middle_and_e_outside(void **state)
 static void a_row_is_its_values_one_by_one(void **state)
 {
     (void)state;
-    static const double odd[] = { 0, -0.0, -7, -0.25, 0.5, 1e-6, 9e-7, 1e15, 1e20, 1e21, 0x1p52, -0x1p52, 1e8, NAN, INFINITY, -INFINITY };
+    static const double odd[] = { 0,    -0.0, -7,     -0.25,   0.5, 1e-6, 9e-7,     1e15,
+                                  1e20, 1e21, 0x1p52, -0x1p52, 1e8, NAN,  INFINITY, -INFINITY };
     static const double steps[] = { 1, 1, -1, 3, 1000, 0.5, 0.001, 1e-9 };
     enum { N = 50 };
     struct rng rng;
@@ -134,18 +139,21 @@ static void a_row_is_its_values_one_by_one(void **state)
     for (int round = 0; round < 3000; round++) {
         struct num_lead leads[N];
         struct buf want = { 0 };
-        double v[N], step = steps[rng_below(&rng, ARRAY_LEN(steps))], at = pow(10, (double)rng_below(&rng, 22)) - 20 * step;
+        double v[N], step = steps[rng_below(&rng, ARRAY_LEN(steps))],
+                     at = pow(10, (double)rng_below(&rng, 22)) - 20 * step;
         uint8_t lead_bytes = (uint8_t)(14 + rng_below(&rng, 4));
         for (size_t i = 0; i < N; i++, at += step) {
             char text[NUM_PLAIN_MAX];
             v[i] = rng_below(&rng, 16) ? at : odd[rng_below(&rng, ARRAY_LEN(odd))];
             memset(leads[i].p, 'a' + (int)(i % 26), sizeof leads->p);
-            leads[i].n = rng_below(&rng, 16) ? lead_bytes : (uint8_t)rng_below(&rng, sizeof leads->p + 1);
+            leads[i].n =
+                rng_below(&rng, 16) ? lead_bytes : (uint8_t)rng_below(&rng, sizeof leads->p + 1);
             buf_append(&want, leads[i].p, leads[i].n);
             buf_append(&want, text, (size_t)(num_put_plain(text, v[i]) - text));
         }
         char got[N * NUM_LED_MAX];
-        assert_true(str_eq(str_of(got, (size_t)(num_put_row(got, leads, v, N) - got)), buf_view(&want)));
+        assert_true(
+            str_eq(str_of(got, (size_t)(num_put_row(got, leads, v, N) - got)), buf_view(&want)));
         buf_deinit(&want);
     }
 }
@@ -191,8 +199,9 @@ static void floats_parse_to_the_nearest_double(void **state)
         { "+.5", 0x3fe0000000000000 },
         { "5.", 0x4014000000000000 },
         { "1e23", 0x44b52d02c7e14af6 },
-        { "9007199254740993", 0x4340000000000000 },                                /* half-way, to even */
-        { "9007199254740993.00000000000000000000000000000000000001", 0x4340000000000001 }, /* just above */
+        { "9007199254740993", 0x4340000000000000 }, /* half-way, to even */
+        { "9007199254740993.00000000000000000000000000000000000001",
+          0x4340000000000001 }, /* just above */
         { "2.2250738585072011e-308", 0x000fffffffffffff },
         { "2.4703282292062327208e-324", 0 },
         { "2.4703282292062328e-324", 1 },
@@ -224,8 +233,9 @@ static void floats_parse_to_the_nearest_double(void **state)
 static void what_is_no_float_is_refused(void **state)
 {
     (void)state;
-    static const char *const texts[] = { "",    "+",   ".",    "e5",   "1e",   "1e+",   "1.2.3", " 1",  "1 ",
-                                         "1_0", "0x1", "0xp1", "0x1p", "+nan", "infin", "1e5x",  "--1", "0x1.2.3p1" };
+    static const char *const texts[] = { "",      "+",    ".",     "e5",   "1e",  "1e+",
+                                         "1.2.3", " 1",   "1 ",    "1_0",  "0x1", "0xp1",
+                                         "0x1p",  "+nan", "infin", "1e5x", "--1", "0x1.2.3p1" };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         double v = 42;
         bool range;
@@ -238,7 +248,8 @@ static void what_is_no_float_is_refused(void **state)
 static void too_large_is_infinite_and_says_so(void **state)
 {
     (void)state;
-    static const char *const texts[] = { "1e309", "-1e309", "1.7976931348623159e308", "0x1p1024", "1e99999999999" };
+    static const char *const texts[] = { "1e309", "-1e309", "1.7976931348623159e308", "0x1p1024",
+                                         "1e99999999999" };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         double v = 0;
         bool range;
@@ -277,8 +288,8 @@ static void base_zero_reads_go_literals(void **state)
     static const struct {
         const char *text;
         int64_t want;
-    } good[] = { { "0x_1F", 31 }, { "0b101", 5 }, { "0o17", 15 }, { "017", 15 }, { "0_10", 8 },
-                 { "1_000", 1000 }, { "-0X10", -16 }, { "0", 0 } };
+    } good[] = { { "0x_1F", 31 }, { "0b101", 5 },    { "0o17", 15 },   { "017", 15 },
+                 { "0_10", 8 },   { "1_000", 1000 }, { "-0X10", -16 }, { "0", 0 } };
     int64_t v;
     for (size_t i = 0; i < ARRAY_LEN(good); i++) {
         assert_true(num_parse_i64(str_c(good[i].text), 0, &v));
@@ -292,7 +303,9 @@ static void base_zero_reads_go_literals(void **state)
 static void booleans_are_those_of_strconv(void **state)
 {
     (void)state;
-    const char *const yes[] = { "1", "t", "T", "true", "True", "TRUE" }, *const no[] = { "0", "f", "F", "false", "False", "FALSE" };
+    const char *const yes[] = { "1", "t", "T", "true", "True", "TRUE" }, *const no[] = {
+        "0", "f", "F", "false", "False", "FALSE"
+    };
     bool v;
     for (size_t i = 0; i < ARRAY_LEN(yes); i++) {
         assert_true(num_parse_bool(str_c(yes[i]), &v) && v);
@@ -319,7 +332,8 @@ static void check_shortest(double v)
     buf_deinit(&b);
 }
 
-static void shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short(void **state)
+static void shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short(
+    void **state)
 {
     (void)state;
     struct rng rng;
@@ -359,8 +373,10 @@ static void capitals_and_the_rarer_bases_are_gos_too(void **state)
     assert_true(num_parse_i64(str_of("0x", 1), 0, &v) && v == 0);
     assert_true(num_parse_i64(STR("0B_1_1"), 0, &v) && v == 3);
     assert_true(num_parse_i64(STR("0x1"), 0, &v) && v == 1);
-    assert_false(num_parse_i64(STR("0o8"), 0, &v) || num_parse_i64(STR("1!"), 36, &v) || num_parse_i64(STR("1a"), 0, &v));
-    assert_false(num_parse_u64(STR("184467440737095516150"), 10, &(uint64_t){ 0 }) || num_parse_bool(STR("2"), &flag));
+    assert_false(num_parse_i64(STR("0o8"), 0, &v) || num_parse_i64(STR("1!"), 36, &v) ||
+                 num_parse_i64(STR("1a"), 0, &v));
+    assert_false(num_parse_u64(STR("184467440737095516150"), 10, &(uint64_t){ 0 }) ||
+                 num_parse_bool(STR("2"), &flag));
 }
 
 int main(void)
@@ -378,7 +394,8 @@ int main(void)
         cmocka_unit_test(integers_parse_in_full_range_and_not_beyond),
         cmocka_unit_test(base_zero_reads_go_literals),
         cmocka_unit_test(booleans_are_those_of_strconv),
-        cmocka_unit_test(shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short),
+        cmocka_unit_test(
+            shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short),
         cmocka_unit_test(whole_numbers_of_every_length_are_printfs),
         cmocka_unit_test(capitals_and_the_rarer_bases_are_gos_too),
     };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 
@@ -81,7 +81,8 @@ static void bytes_fill_exactly(void **state)
 static void a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts(void **state)
 {
     (void)state;
-    const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F, 0xF88BB8A8724C81EC } };
+    const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F,
+                                0xF88BB8A8724C81EC } };
     struct rng r;
     rng_seed(&r, 0);
     assert_memory_equal(&r, &want, sizeof r);
@@ -94,7 +95,8 @@ static void a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts(void **st
 static void everything_is_made_of_the_same_numbers(void **state)
 {
     (void)state;
-    const uint64_t n = (UINT64_C(1) << 63) + 1; /* nearly half of all numbers would make it biased */
+    const uint64_t n =
+        (UINT64_C(1) << 63) + 1; /* nearly half of all numbers would make it biased */
     struct rng r, model;
     rng_seed(&r, 4);
     rng_seed(&model, 4);

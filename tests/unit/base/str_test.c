@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/str.h"
 
@@ -146,7 +146,9 @@ static void letters_change_case_and_digits_have_their_values_for_every_byte(void
     for (int i = 0; i < 256; i++) {
         const char c = (char)i;
         const size_t digit = str_find_byte(STR("0123456789abcdefABCDEF"), c);
-        assert_int_equal(ascii_xdigit_value(c), digit == STR_NPOS ? -1 : digit < 16 ? (int)digit : (int)digit - 6);
+        assert_int_equal(ascii_xdigit_value(c), digit == STR_NPOS ? -1
+                                                : digit < 16      ? (int)digit
+                                                                  : (int)digit - 6);
         assert_int_equal(ascii_lower(c), ascii_is_alpha(c) ? c | 0x20 : c);
         assert_int_equal(ascii_upper(c), ascii_is_alpha(c) ? c & ~0x20 : c);
     }
@@ -162,7 +164,8 @@ static void texts_of_one_byte_and_lists_of_two_are_no_exception(void **state)
     assert_int_equal(str_sort_unique(two, 2, 1), 1);
     assert_int_equal(str_find(STR("a"), STR("a")), 0);
     assert_int_equal(str_find(STR("a"), STR("b")), STR_NPOS);
-    assert_false(str_ends(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("ab")));
+    assert_false(str_ends(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("b")) ||
+                 str_eq_nocase(STR("a"), STR("ab")));
     assert_ptr_equal(str_from(text, 9).p, text.p + 3);
     assert_non_null(str_from(nothing, 0).p);
     assert_true(str_eq(str_trim_set(STR("-a+"), STR("+-")), STR("a")));

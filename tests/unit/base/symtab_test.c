@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "base/symtab.h"
@@ -87,7 +87,8 @@ static void every_free_number_is_used_before_a_new_one_and_entries_show_the_coun
     assert_int_equal(symtab_intern(t, STR("b")), 2);
     symtab_retain(t, 0);
     symtab_retain(t, 1);
-    assert_true(symtab_entries(t)[0].count == 0 && symtab_entries(t)[0].p && symtab_entries(t)[1].count == 2);
+    assert_true(symtab_entries(t)[0].count == 0 && symtab_entries(t)[0].p &&
+                symtab_entries(t)[1].count == 2);
     symtab_release(t, 1);
     symtab_release(t, 1);
     symtab_release(t, 2);

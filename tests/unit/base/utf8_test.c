@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -17,8 +17,8 @@ static void every_rune_round_trips(void **state)
         buf_reset(&b);
         utf8_append(&b, r);
         size_t size;
-        if (utf8_decode(buf_view(&b), &size) != r || size != b.n || utf8_decode_last(buf_view(&b), &size) != r ||
-            size != b.n || !utf8_valid(buf_view(&b)))
+        if (utf8_decode(buf_view(&b), &size) != r || size != b.n ||
+            utf8_decode_last(buf_view(&b), &size) != r || size != b.n || !utf8_valid(buf_view(&b)))
             fail_msg("rune %x", r);
     }
     buf_deinit(&b);
@@ -41,9 +41,18 @@ static void bad_bytes_stand_alone(void **state)
         const char *text;
         size_t runes;
     } cases[] = {
-        { "\xff", 1 },         { "\xc3", 1 },             { "\xe2\x98", 2 },         { "\xed\xa0\x80", 3 },
-        { "\xf4\x90\x80\x80", 4 }, { "\xc0\x80", 2 },     { "\xe0\x80\x80", 3 },     { "\xf0\x80\x80\x80", 4 },
-        { "\x80", 1 },         { "a\xffz", 3 },           { "\xe2\x98\x83\xe2", 2 }, { "\xf8\x88\x80\x80\x80", 5 },
+        { "\xff", 1 },
+        { "\xc3", 1 },
+        { "\xe2\x98", 2 },
+        { "\xed\xa0\x80", 3 },
+        { "\xf4\x90\x80\x80", 4 },
+        { "\xc0\x80", 2 },
+        { "\xe0\x80\x80", 3 },
+        { "\xf0\x80\x80\x80", 4 },
+        { "\x80", 1 },
+        { "a\xffz", 3 },
+        { "\xe2\x98\x83\xe2", 2 },
+        { "\xf8\x88\x80\x80\x80", 5 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct str s = str_c(cases[i].text);
@@ -61,8 +70,10 @@ static void replacing_keeps_what_is_good(void **state)
 {
     (void)state;
     struct buf b = { 0 };
-    utf8_append_valid(&b, STR("a\xff" "b\xe2\x98\x83\xc3"));
-    assert_string_equal(b.p, "a\xef\xbf\xbd" "b\xe2\x98\x83\xef\xbf\xbd");
+    utf8_append_valid(&b, STR("a\xff"
+                              "b\xe2\x98\x83\xc3"));
+    assert_string_equal(b.p, "a\xef\xbf\xbd"
+                             "b\xe2\x98\x83\xef\xbf\xbd");
     buf_deinit(&b);
 }
 
@@ -77,8 +88,10 @@ static void prefixes_count_runes(void **state)
 static void printable_is_unicode_15_as_in_go(void **state)
 {
     (void)state;
-    const rune yes[] = { ' ', '~', 0xA1, 0xE9, 0x2603, 0x1F600, 0x3042, 0xAC00, 0x31350, 0x1FADD - 8, 0xFFFD, 0x300 };
-    const rune no[] = { 0, 0x1F, 0x7F, 0xA0, 0xAD, 0x2028, 0x3000, 0xE000, 0x378, 0x10FFFF, 0xD800, 0xFEFF, 0x323B0 };
+    const rune yes[] = { ' ',    '~',    0xA1,    0xE9,        0x2603, 0x1F600,
+                         0x3042, 0xAC00, 0x31350, 0x1FADD - 8, 0xFFFD, 0x300 };
+    const rune no[] = { 0,      0x1F,  0x7F,     0xA0,   0xAD,   0x2028, 0x3000,
+                        0xE000, 0x378, 0x10FFFF, 0xD800, 0xFEFF, 0x323B0 };
     for (size_t i = 0; i < ARRAY_LEN(yes); i++)
         assert_true(rune_is_printable(yes[i]));
     for (size_t i = 0; i < ARRAY_LEN(no); i++)
@@ -142,9 +155,11 @@ static void unquoting_reads_every_escape(void **state)
 static void what_is_not_quoted_is_refused(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "",        "\"",        "a",         "\"a",      "\"a\"b\"",     "\"\\q\"",
-                                       "\"\\'\"", "\"\n\"",    "\"\\\"",    "\"\\x4\"", "\"\\400\"",    "\"\\ud800\"",
-                                       "'a'",     "\"\\u12\"", "\"a`",      "\"\\0\"",  "\"\\U00110000\"" };
+    static const char *const bad[] = {
+        "",        "\"",        "a",      "\"a",      "\"a\"b\"",       "\"\\q\"",
+        "\"\\'\"", "\"\n\"",    "\"\\\"", "\"\\x4\"", "\"\\400\"",      "\"\\ud800\"",
+        "'a'",     "\"\\u12\"", "\"a`",   "\"\\0\"",  "\"\\U00110000\""
+    };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct buf b = { 0 };
         assert_false(go_unquote(&b, str_c(bad[i]), true));
@@ -171,7 +186,8 @@ static void a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands
                 assert_true(utf8_valid(buf_view(&b)) && utf8_valid(str_of(b.p, before)));
                 b.p[before + n] = 'a';
                 assert_false(utf8_valid(str_of(cut, before + n)) || utf8_valid(buf_view(&b)));
-                assert_true(utf8_decode_last(str_of(cut, before + n), &size) == RUNE_ERROR && size == 1);
+                assert_true(utf8_decode_last(str_of(cut, before + n), &size) == RUNE_ERROR &&
+                            size == 1);
                 mem_free(cut);
                 buf_deinit(&b);
             }
@@ -211,12 +227,15 @@ static void a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is(
     for (size_t n = ERR_TEXT_MAX - 4; n <= ERR_TEXT_MAX; n++) {
         buf_reset(&b);
         buf_fill(&b, 'x', n);
-        assert_int_equal(strlen(go_quoted(buf_view(&b)).text), n + 2 < ERR_TEXT_MAX ? n + 2 : ERR_TEXT_MAX - 1);
+        assert_int_equal(strlen(go_quoted(buf_view(&b)).text),
+                         n + 2 < ERR_TEXT_MAX ? n + 2 : ERR_TEXT_MAX - 1);
     }
     buf_reset(&b);
-    assert_true(go_unquote(&b, STR("\"\\377\\ud7ff\\ue000\\U0010ffff\""), false) && go_unquote(&b, STR("``"), true));
+    assert_true(go_unquote(&b, STR("\"\\377\\ud7ff\\ue000\\U0010ffff\""), false) &&
+                go_unquote(&b, STR("``"), true));
     assert_string_equal(b.p, "\xff\uD7FF\uE000\xf4\x8f\xbf\xbf");
-    assert_false(go_unquote(&b, STR("\"\\udfff\""), false) || go_unquote(&b, STR("\"\\108\""), false));
+    assert_false(go_unquote(&b, STR("\"\\udfff\""), false) ||
+                 go_unquote(&b, STR("\"\\108\""), false));
     buf_deinit(&b);
 }
 

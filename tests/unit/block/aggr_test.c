@@ -31,7 +31,8 @@ static void parts_come_out_as_they_went_in(void **state)
     in.parts[AGGR_COUNT] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&count) };
     in.parts[AGGR_COUNTER] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&counter) };
     aggr_chunk_encode(&in, &bytes);
-    assert_int_equal(bytes.n, 1 + 1 + in.parts[AGGR_COUNT].bytes.n + 3 + 1 + 1 + in.parts[AGGR_COUNTER].bytes.n);
+    assert_int_equal(bytes.n, 1 + 1 + in.parts[AGGR_COUNT].bytes.n + 3 + 1 + 1 +
+                                  in.parts[AGGR_COUNTER].bytes.n);
     assert_int_equal(chunk_samples(CHUNK_AGGR, buf_view(&bytes)), 2);
     assert_true(aggr_chunk_decode(buf_view(&bytes), &out, &err));
     assert_int_equal(out.parts[AGGR_MIN].encoding, CHUNK_NONE);
@@ -58,8 +59,10 @@ static void a_counter_goes_on_over_the_border_of_chunks(void **state)
         int64_t t;
         double v, total; /* NAN: nothing new */
     } points[] = {
-        { 10, 5, 5 },    { 300, 9, 9 },    { 600, 30, 30 },   { 600, 12, NAN }, /* a reset in the last window: the raw value is 12 */
-        { 610, 14, 32 }, { 900, NAN, NAN }, { 605, 99, NAN }, { 900, 3, 35 },
+        { 10, 5, 5 },     { 300, 9, 9 },
+        { 600, 30, 30 },  { 600, 12, NAN }, /* a reset in the last window: the raw value is 12 */
+        { 610, 14, 32 },  { 900, NAN, NAN },
+        { 605, 99, NAN }, { 900, 3, 35 },
     };
     struct counter_replay r = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(points); i++) {
@@ -77,12 +80,16 @@ static void parts_of_other_encodings_are_read_or_refused(void **state)
     const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
     struct aggr_chunk out;
     struct columns c = { 0 };
-    assert_refused(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT, "aggregate chunk: unknown encoding 7");
-    assert_refused(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT, "aggregate chunk is cut short");
+    assert_refused(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT,
+                   "aggregate chunk: unknown encoding 7");
+    assert_refused(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT,
+                   "aggregate chunk is cut short");
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR2, newer }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, STR("") }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, older }, &c, &w.err));
-    assert_refused(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, str_sub(older, 0, 4) }, &c, &w.err), ERR_CORRUPT, "chunk ends inside a sample");
+    assert_refused(
+        aggr_part_read(&(struct aggr_part){ CHUNK_XOR, str_sub(older, 0, 4) }, &c, &w.err),
+        ERR_CORRUPT, "chunk ends inside a sample");
     assert_true(c.n == 2 && c.t[0] == 1 && c.v[0] == 5 && c.t[1] == 2 && c.v[1] == 6);
     columns_deinit(&c);
 }

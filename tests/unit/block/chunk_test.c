@@ -12,7 +12,12 @@ static const char *decoded(struct encoded_chunk c, int64_t mint, int64_t maxt)
     columns_push_histogram(&out, -1, histogram_of(STR("count=9")));
     const bool ok = chunk_decode(c.encoding, c.bytes, mint, maxt, &out, &w.err);
     assert_true(out.t[0] == -1 && out.v[0] == 9 && out.ht[0] == -1 && (ok || out.n + out.hn == 2));
-    const struct columns added = { .t = out.t + 1, .v = out.v + 1, .n = out.n - 1, .ht = out.ht + 1, .h = out.h + 1, .hn = out.hn - 1 };
+    const struct columns added = { .t = out.t + 1,
+                                   .v = out.v + 1,
+                                   .n = out.n - 1,
+                                   .ht = out.ht + 1,
+                                   .h = out.h + 1,
+                                   .hn = out.hn - 1 };
     const char *text = ok ? shown_columns(&added) : w.err.text;
     columns_deinit(&out);
     return text;
@@ -30,7 +35,8 @@ static void any_range_gives_the_samples_within_it(void **state)
 {
     (void)state;
     for (int64_t last = 2; last <= 18; last += 2) {
-        const struct encoded_chunk floats = chunk_of(samples("", 2, last)), histograms = chunk_of(samples("H", 2, last));
+        const struct encoded_chunk floats = chunk_of(samples("", 2, last)),
+                                   histograms = chunk_of(samples("H", 2, last));
         for (int64_t mint = 1; mint <= last + 1; mint++) {
             for (int64_t maxt = mint - 1; maxt <= last + 1; maxt++) {
                 assert_string_equal(decoded(floats, mint, maxt), samples("", mint, maxt));
@@ -69,10 +75,13 @@ static void a_damaged_chunk_adds_nothing(void **state)
         { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:0 0", "chunk's times do not ascend" },
         { CHUNK_XOR2, "16:2 8:0 8:2 f:1", "chunk ends inside a sample" },
         { CHUNK_HISTOGRAM, "16:1", "histogram chunk: shorter than its header" },
-        { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0", "histogram chunk: ends inside a sample" },
+        { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0",
+          "histogram chunk: ends inside a sample" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding, .bytes = bits_of(cases[i].bits) }, 0, 9),
+        assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding,
+                                                            .bytes = bits_of(cases[i].bits) },
+                                    0, 9),
                             cases[i].says);
 }
 

@@ -72,7 +72,8 @@ static void a_file_that_has_lost_bytes_is_noticed(void **state)
     assert_text(file_out_read(&o, 0, memory, 8), "abcd");
     assert_true(w.fs->truncate(w.fs, o.file, 3, &w.err));
     assert_text(file_out_read(&o, 2, memory, 8), "");
-    assert_refused(file_out_finish(&o, &w.err), ERR_IO, "a file is shorter than what was written to it");
+    assert_refused(file_out_finish(&o, &w.err), ERR_IO,
+                   "a file is shorter than what was written to it");
 }
 
 static bool map_file(void)
@@ -114,7 +115,14 @@ static void pages_are_forgotten_with_those_before_them_and_within_the_file(void 
 static void names_are_walked_and_read_as_numbers(void **state)
 {
     (void)state;
-    struct str rest = STR("000012\0" "2147483647\0" "2147483648\0" "00000000000000000007\0" "000000000000000000007\0" "1.tmp\0" "a"), name;
+    struct str rest = STR("000012\0"
+                          "2147483647\0"
+                          "2147483648\0"
+                          "00000000000000000007\0"
+                          "000000000000000000007\0"
+                          "1.tmp\0"
+                          "a"),
+               name;
     struct buf b = { 0 };
     for (uint32_t n; names_next(&rest, &name);)
         buf_str(&b, name_number(name, &n) ? text_of("%u ", n) : STR("- "));

@@ -33,9 +33,10 @@ static struct {
 
 /* ---- texts ---- */
 
-#define text_of(...)                   arena_printf(&w.arena, __VA_ARGS__)
-#define assert_text(got, wanted)       assert_string_equal(arena_cstr(&w.arena, got), wanted)
-#define assert_refused(ok, code, text) assert_string_equal(outcome(ok), text_of("%d %s", code, text).p)
+#define text_of(...)             arena_printf(&w.arena, __VA_ARGS__)
+#define assert_text(got, wanted) assert_string_equal(arena_cstr(&w.arena, got), wanted)
+#define assert_refused(ok, code, text)                                                             \
+    assert_string_equal(outcome(ok), text_of("%d %s", code, text).p)
 
 static inline const char *outcome(bool ok)
 {
@@ -124,7 +125,9 @@ static inline struct str bits_of(const char *text)
 
 /* ---- histograms ---- */
 
-static const char *const hint_words[] = { [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "on", [RESET_GAUGE] = "gauge" };
+static const char *const hint_words[] = {
+    [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "on", [RESET_GAUGE] = "gauge"
+};
 
 static inline struct float_histogram *histogram_of(struct str text)
 {
@@ -139,7 +142,8 @@ static inline struct float_histogram *histogram_of(struct str text)
             struct float_side *side = word.p[0] == '+' ? &h->positive : &h->negative;
             struct histogram_span *span = spans + (side->spans - spans) + side->spans_count++;
             str_split(&word, ':', &key);
-            for (span->offset = (int32_t)integer(str_from(key, 1)); next_piece(&word, ',', &one); span->length++)
+            for (span->offset = (int32_t)integer(str_from(key, 1)); next_piece(&word, ',', &one);
+                 span->length++)
                 side->buckets[side->buckets_count++] = number(one);
             continue;
         }
@@ -169,8 +173,16 @@ static inline struct int_histogram *int_histogram_of(struct str text)
 {
     const struct float_histogram *f = histogram_of(text);
     struct int_histogram *h = ARENA_NEW(&w.arena, struct int_histogram);
-    *h = (struct int_histogram){ f->hint, f->schema, f->zero_threshold, (uint64_t)f->zero_count, (uint64_t)f->count, f->sum,
-                                 deltas_of(&f->positive), deltas_of(&f->negative), f->custom_values, f->custom_values_count };
+    *h = (struct int_histogram){ f->hint,
+                                 f->schema,
+                                 f->zero_threshold,
+                                 (uint64_t)f->zero_count,
+                                 (uint64_t)f->count,
+                                 f->sum,
+                                 deltas_of(&f->positive),
+                                 deltas_of(&f->negative),
+                                 f->custom_values,
+                                 f->custom_values_count };
     return h;
 }
 
@@ -221,17 +233,20 @@ static inline bool is_sound(struct err *err)
 }
 
 /* Who wants a file anew tries twice, so that one fault would not be told. */
-static inline bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static inline bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                             struct err *err)
 {
     return (flags & FS_EXCLUSIVE || is_sound(err)) && w.sound.open(fs, path, flags, f, err);
 }
 
-static inline bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static inline bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
+                             size_t *got, struct err *err)
 {
     return is_sound(err) && w.sound.read(fs, f, at, p, n, got, err);
 }
 
-static inline bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static inline bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p,
+                              size_t n, struct err *err)
 {
     return is_sound(err) && w.sound.write(fs, f, at, p, n, err);
 }
@@ -290,7 +305,8 @@ static inline uint64_t each_fault_is_told(bool (*attempt)(void))
         w.err = (struct err){ 0 };
         const bool ok = attempt(), struck = w.calls_to_fault == 0;
         w.calls_to_fault = 0;
-        if (ok == struck || (struck && (w.err.code != ERR_IO || !str_ends(err_text(&w.err), STR("fault")))))
+        if (ok == struck ||
+            (struck && (w.err.code != ERR_IO || !str_ends(err_text(&w.err), STR("fault")))))
             fail_msg("fault %llu: %s", (unsigned long long)n, outcome(ok));
         if (ok)
             return n - 1;
@@ -329,7 +345,8 @@ static inline void empty_folder(const char *dir)
 {
     const uint64_t calls = w.calls_to_fault;
     w.calls_to_fault = 0;
-    assert_true(fs_mkdir_all(w.fs, str_c(dir), &w.err) && fs_remove_tree(w.fs, str_c(dir), &w.err) && fs_mkdir_all(w.fs, str_c(dir), &w.err));
+    assert_true(fs_mkdir_all(w.fs, str_c(dir), &w.err) &&
+                fs_remove_tree(w.fs, str_c(dir), &w.err) && fs_mkdir_all(w.fs, str_c(dir), &w.err));
     memfs_write_back(w.disk);
     w.calls_to_fault = calls;
 }

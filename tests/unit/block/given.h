@@ -21,7 +21,9 @@ static inline struct raw_samples samples_of(struct str text)
         struct raw_sample x = { .t = integer(t) };
         const char kind = word.p[0];
         const struct str n = str_from(word, 1);
-        const struct str h = text_of("%s count=%.*s +0:%.*s", kind == ascii_upper(kind) ? "gauge" : "", STR_ARG(n), STR_ARG(n));
+        const struct str h =
+            text_of("%s count=%.*s +0:%.*s", kind == ascii_upper(kind) ? "gauge" : "", STR_ARG(n),
+                    STR_ARG(n));
         if (ascii_lower(kind) == 'h')
             x.h = int_histogram_of(h);
         else if (ascii_lower(kind) == 'f')
@@ -37,7 +39,9 @@ static inline const char *shown_samples(const struct raw_samples *s)
 {
     struct buf b = { 0 };
     for (const struct raw_sample *x = s->v; x < s->v + s->n; x++) {
-        const enum counter_reset_hint hint = x->h ? x->h->hint : x->fh ? x->fh->hint : RESET_UNKNOWN;
+        const enum counter_reset_hint hint = x->h    ? x->h->hint
+                                             : x->fh ? x->fh->hint
+                                                     : RESET_UNKNOWN;
         buf_printf(&b, "%s%lld=", b.n ? " " : "", (long long)x->t);
         if (x->h || x->fh)
             buf_byte(&b, (x->h ? "hH" : "fF")[hint == RESET_GAUGE]);
@@ -101,7 +105,8 @@ static inline bool take_few(void *left, const struct encoded_chunk *c, struct er
 
 /* ---- an index, made by hand ---- */
 
-struct index_parts { /* bytes, without lengths and checksums; "|" stands between series and between lists */
+struct
+    index_parts { /* bytes, without lengths and checksums; "|" stands between series and between lists */
     uint8_t version;
     size_t series_align;
     const char *symbols, *series, *lists, *table;
@@ -109,12 +114,15 @@ struct index_parts { /* bytes, without lengths and checksums; "|" stands between
 
 #define SMALL_SYMBOLS "00000004 01 'a' 01 'b' 01 'x' 01 'y'"
 #define SMALL_SERIES  "01 00 02  02 01 02 08 02 04 03 | 02 00 03 01 02  01 14 00 20"
-#define SMALL_LISTS   "00000002 00000002 00000003 | 00000001 00000002 | 00000001 00000003 | 00000001 00000003"
-#define SMALL_TABLE   "00000004  02 00 00 40  02 01 'a' 01 'x' 54  02 01 'a' 01 'y' 64  02 01 'b' 01 'x' 74"
+#define SMALL_LISTS                                                                                \
+    "00000002 00000002 00000003 | 00000001 00000002 | 00000001 00000003 | 00000001 00000003"
+#define SMALL_TABLE                                                                                \
+    "00000004  02 00 00 40  02 01 'a' 01 'x' 54  02 01 'a' 01 'y' 64  02 01 'b' 01 'x' 74"
 /* At 32, {a="x"} with the chunks -1..1 at 8 and 3..7 at 6; at 48, {a="y", b="x"} with 10..10 at 32. Lists from 64 on, the table at 132. */
 #define SMALL_INDEX { 2, 16, SMALL_SYMBOLS, SMALL_SERIES, SMALL_LISTS, SMALL_TABLE }
 
-static inline void put_summed(struct buf *b, struct str text, size_t align, void (*put_length)(struct buf *b, uint64_t n))
+static inline void put_summed(struct buf *b, struct str text, size_t align,
+                              void (*put_length)(struct buf *b, uint64_t n))
 {
     const struct str bytes = bytes_of(arena_cstr(&w.arena, text));
     buf_fill(b, 0, (align - b->n % align) % align);
@@ -164,7 +172,8 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
     struct block_writer x;
     struct str *symbols = arena_alloc_array(&w.arena, strlen(text), sizeof *symbols);
     size_t n = 0;
-    for (struct str all = str_c(text), series, labels; next_piece(&all, ';', &series) && str_split(&series, ':', &labels);)
+    for (struct str all = str_c(text), series, labels;
+         next_piece(&all, ';', &series) && str_split(&series, ':', &labels);)
         for (struct str pair; next_piece(&labels, ',', &pair);)
             while (next_piece(&pair, '=', &symbols[n]))
                 n++;
@@ -173,7 +182,8 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
     if (!block_writer_open(&x, w.fs, STR("d"), &meta->ulid, symbols, n, &w.err))
         return false;
     bool ok = true;
-    for (struct str all = str_c(text), series, labels; ok && next_piece(&all, ';', &series) && str_split(&series, ':', &labels);) {
+    for (struct str all = str_c(text), series, labels;
+         ok && next_piece(&all, ';', &series) && str_split(&series, ':', &labels);) {
         uint32_t numbers[16];
         size_t k = 0;
         for (struct str pair, one; next_piece(&labels, ',', &pair);)
@@ -181,7 +191,9 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
                 numbers[k++] = (uint32_t)str_index(symbols, n, one);
         struct chunk_list l = chunks_of(series);
         for (size_t i = 0; i < l.n; i++) {
-            const struct str parts[] = { l.v[i].bytes, { arena_alloc(&w.arena, w.padding_bytes), w.padding_bytes } };
+            const struct str parts[] = {
+                l.v[i].bytes, { arena_alloc(&w.arena, w.padding_bytes), w.padding_bytes }
+            };
             l.v[i].bytes = arena_concat(&w.arena, parts, 2);
         }
         ok = block_writer_series(&x, numbers, k / 2, l.v, l.n, &w.err);
@@ -233,8 +245,10 @@ static inline const struct matchers *matchers_of(const char *text)
 {
     struct matchers *ms = ARENA_NEW(&w.arena, struct matchers);
     ms->v = arena_alloc_array(&w.arena, strlen(text), sizeof *ms->v);
-    for (struct str rest = str_c(text), word, name; next_piece(&rest, ' ', &word) && str_split(&word, '=', &name);)
-        ms->v[ms->n++] = (struct matcher){ str_ends(name, STR("!")) ? MATCH_NE : MATCH_EQ, str_trim_set(name, STR("!")), word, NULL };
+    for (struct str rest = str_c(text), word, name;
+         next_piece(&rest, ' ', &word) && str_split(&word, '=', &name);)
+        ms->v[ms->n++] = (struct matcher){ str_ends(name, STR("!")) ? MATCH_NE : MATCH_EQ,
+                                           str_trim_set(name, STR("!")), word, NULL };
     return ms;
 }
 
@@ -247,7 +261,11 @@ static inline void delete(struct block *b, const char *matchers, int64_t mint, i
 static inline void show_labels(struct buf *b, struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++)
-        buf_printf(b, "%s%.*s=%.*s", i ? "," : b->n ? "; " : "", STR_ARG(ls.v[i].name), STR_ARG(ls.v[i].value));
+        buf_printf(b, "%s%.*s=%.*s",
+                   i      ? ","
+                   : b->n ? "; "
+                          : "",
+                   STR_ARG(ls.v[i].name), STR_ARG(ls.v[i].value));
 }
 
 static inline const char *shown_block(struct block *block)

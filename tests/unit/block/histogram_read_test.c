@@ -41,10 +41,12 @@ static const struct {
     const char *bits, *says;
 } whole[] = {
     { 2,
-      "16:4 8:128 8:243 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 111 10 001 f:2 10 010 10 111 10 011 "
+      "16:4 8:128 8:243 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 111 10 001 "
+      "f:2 10 010 10 111 10 011 "
       "110 6:10 110 6:5 10 010 11 5:12 6:1 1 10 001 10 001 0  10 001 0 10 111 10 1 0 10 111 10 010 "
       "0 0 0 11 5:2 6:61 61:2303591209400008705",
-      "3: schema=1 threshold=0.5 zero=1 count=7 sum=2 +-1:2,1 -2:3 | 13: on schema=1 threshold=0.5 zero=3 count=12 sum=3 +-1:3,3 -2:3 | "
+      "3: schema=1 threshold=0.5 zero=1 count=7 sum=2 +-1:2,1 -2:3 | 13: on schema=1 threshold=0.5 "
+      "zero=3 count=12 sum=3 +-1:3,3 -2:3 | "
       "24: on schema=1 threshold=0.5 zero=4 count=17 sum=2 +-1:4,4 -2:5 | 35: on sum=stale" },
     { 3,
       "16:3 8:192 8:255 f:0.75 0  10 001 10 010 0  10 001 10 001 0  10 111 f:4 f:2 f:8 f:2 f:1 f:4 "
@@ -52,18 +54,25 @@ static const struct {
       "0 0 0 11 5:2 6:61 61:2300213509679480833",
       "-1: gauge threshold=0.75 zero=2 count=4 sum=8 +0:2,1 -0:4 | "
       "1: gauge threshold=0.75 zero=3 count=6 sum=12 +0:2,1.5 -0:6 | 3: gauge sum=stale" },
-    { 2, ONE "8:0 1110 9:-53 10 010 10 001 10 001 10 001 0 0 10 011 0 f:-1 10 001 11110 12:1501" NOTHING "10 010 10 001",
+    { 2,
+      ONE
+      "8:0 1110 9:-53 10 010 10 001 10 001 10 001 0 0 10 011 0 f:-1 10 001 11110 12:1501" NOTHING
+      "10 010 10 001",
       "0: schema=-53 +1:2 +0:3 bounds=-1,0,1.5" },
     { 2, ONE "8:1 110 6:-4 0 0" NOTHING, "0: schema=-4 threshold=7.074749280333369e-74" },
     { 2, ONE "8:254 110 6:8 0 0" NOTHING, "0: schema=8 threshold=1024" },
-    { 2, ONE "8:0 110 6:9 10 001 10 011 10 001 0" NOTHING "10 001 10 001 10 001", "0: schema=8 +1:3,3" },
+    { 2, ONE "8:0 110 6:9 10 001 10 011 10 001 0" NOTHING "10 001 10 001 10 001",
+      "0: schema=8 +1:3,3" },
     { 2, ONE "8:0 1110 9:52 0 0" NOTHING, "0: schema=8" },
-    { 2, ONE "8:0 0 10 001 0" WIDE "-2147483648 10 001 0" WIDE "2147483647" NOTHING, "0: +-2147483648: -2147483647:" },
+    { 2, ONE "8:0 0 10 001 0" WIDE "-2147483648 10 001 0" WIDE "2147483647" NOTHING,
+      "0: +-2147483648: -2147483647:" },
     { 2, "16:2 8:64" NO_LAYOUT NOTHING ONE_LATER, "0:  | 1: on" },
     { 5, "11 14:3 8:0" NO_LAYOUT NOTHING ONE_LATER IN_STEP, "0: gauge | 1: gauge | 2: gauge" },
     { 5, "00 14:3 8:192" NO_LAYOUT NOTHING "8:255 8:127" ONE_LATER IN_STEP, "0:  | 1: on | 2: on" },
-    { 5, "10 14:3 8:129" NO_LAYOUT NOTHING "8:127" ONE_LATER "110 111111" IN_STEP "110 111111", "0:  | 1: on | 2: on" },
-    { 6, "01 14:4 8:2" NO_LAYOUT FLOAT_NONE ONE_LATER IN_STEP "110 111111" IN_STEP "110 111111", "0:  | 1: on | 2: on | 3: on" },
+    { 5, "10 14:3 8:129" NO_LAYOUT NOTHING "8:127" ONE_LATER "110 111111" IN_STEP "110 111111",
+      "0:  | 1: on | 2: on" },
+    { 6, "01 14:4 8:2" NO_LAYOUT FLOAT_NONE ONE_LATER IN_STEP "110 111111" IN_STEP "110 111111",
+      "0:  | 1: on | 2: on | 3: on" },
 };
 
 static void a_chunk_says_its_samples(void **state)
@@ -110,7 +119,8 @@ static void damage_is_named(void **state)
         { "16:2 8:0" NO_LAYOUT NOTHING "10 111 0 0 0", "0: !times do not ascend" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_text(text_of("%zu %s", i, shown(2, bits_of(cases[i][0]))), text_of("%zu %s", i, cases[i][1]).p);
+        assert_text(text_of("%zu %s", i, shown(2, bits_of(cases[i][0]))),
+                    text_of("%zu %s", i, cases[i][1]).p);
 }
 
 static void a_layout_that_does_not_fit_the_query_is_refused(void **state)
@@ -125,7 +135,9 @@ static void a_layout_that_does_not_fit_the_query_is_refused(void **state)
         ok = histogram_reader_init(&r, 2, (const uint8_t *)bytes.p, bytes.n, &a, &w.err);
         if (!ok)
             assert_refused(ok, ERR_LIMIT, "histogram chunk: too large for the query's memory");
-        assert_int_equal(ok, limit == 128); /* spans of both sides, bounds and buckets, each with room for one more */
+        assert_int_equal(
+            ok, limit ==
+                    128); /* spans of both sides, bounds and buckets, each with room for one more */
         arena_deinit(&a);
     }
 }

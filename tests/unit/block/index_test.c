@@ -1,9 +1,9 @@
 /* An index that was written, read back: labels, values, lists. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "block/index/writer.h"
 #include "lib/memfs.h"
@@ -41,7 +41,8 @@ static void begin(struct world *w)
     index_writer_symbols(&x, symbols, n);
     for (uint32_t i = 1; i < SERIES; i += 2) { /* "odd" sorts before "own" */
         const uint32_t odd[] = { SERIES + 1, 2, SERIES + 2, 2, SERIES + 3, i + 1 };
-        const struct index_chunk chunks[] = { { i, i + 10, 8 + 100u * i }, { i + 11, i + 99, 58 + 100u * i } };
+        const struct index_chunk chunks[] = { { i, i + 10, 8 + 100u * i },
+                                              { i + 11, i + 99, 58 + 100u * i } };
         assert_true(index_writer_series(&x, odd, 3, chunks, 2, &err));
     }
     for (uint32_t i = 0; i < SERIES; i += 2) {
@@ -78,18 +79,21 @@ static void each_series_is_found_by_its_labels(void **state)
     struct index_series s = { 0 };
     begin(&w);
     for (size_t i = 0; i < SERIES; i++) {
-        struct postings *p = w.r.source.ops->equal(&w.r.source, &w.arena, STR("own"), str_c(w.texts[i]), &err);
+        struct postings *p =
+            w.r.source.ops->equal(&w.r.source, &w.arena, STR("own"), str_c(w.texts[i]), &err);
         assert_true(p && postings_next(p));
         assert_true(index_series_read(&w.r, p->at, &s, &err));
         struct label *v = arena_alloc_array(&w.arena, s.labels_count, sizeof *v);
         const struct labels ls = { v, s.labels_count };
         assert_true(index_series_labels(&w.r, &s, v, &err));
         assert_int_equal(ls.n, i % 2 ? 3 : 2);
-        assert_true(str_eq(labels_get(ls, STR("own")), str_c(w.texts[i])) && str_eq(labels_get(ls, STR("all")), STR("001")));
+        assert_true(str_eq(labels_get(ls, STR("own")), str_c(w.texts[i])) &&
+                    str_eq(labels_get(ls, STR("all")), STR("001")));
         assert_int_equal(s.chunks_count, i % 2 ? 2 : 1);
         assert_int_equal(s.chunks[0].mint, i);
         assert_int_equal(s.chunks[0].maxt, i + 10);
-        assert_int_equal(s.chunks[s.chunks_count - 1].ref, i % 2 ? 58 + 100 * i : 8 + 100 * (SERIES + i));
+        assert_int_equal(s.chunks[s.chunks_count - 1].ref,
+                         i % 2 ? 58 + 100 * i : 8 + 100 * (SERIES + i));
         assert_false(postings_next(p));
     }
     index_series_deinit(&s);
@@ -112,7 +116,8 @@ static void values_and_lists_are_whole(void **state)
     n = 0;
     assert_true(index_values(&w.r, STR("none"), STR_EMPTY, count_value, &n, &err));
     assert_int_equal(n, 0);
-    struct postings *odd = w.r.source.ops->equal(&w.r.source, &w.arena, STR("odd"), STR("001"), &err);
+    struct postings *odd =
+        w.r.source.ops->equal(&w.r.source, &w.arena, STR("odd"), STR("001"), &err);
     for (n = 0; postings_next(odd); n++)
         ;
     assert_int_equal(n, SERIES / 2);

@@ -23,7 +23,8 @@ static struct postings *list_of(struct str name, struct str value)
     return postings_list(&w.arena, v, n);
 }
 
-static struct postings *equal(struct postings_source *s, struct arena *a, struct str name, struct str value, struct err *err)
+static struct postings *equal(struct postings_source *s, struct arena *a, struct str name,
+                              struct str value, struct err *err)
 {
     (void)s, (void)a;
     buf_printf(&asked, "%.*s=%.*s ", STR_ARG(name), STR_ARG(value));
@@ -37,8 +38,8 @@ static struct postings *all(struct postings_source *s, struct arena *a, struct e
     return is_sound(err) ? list_of(STR_EMPTY, STR_EMPTY) : NULL;
 }
 
-static bool scan(struct postings_source *s, struct str name, struct str prefix, value_wanted *wanted, const void *arg,
-                 struct value_list *out, struct err *err)
+static bool scan(struct postings_source *s, struct str name, struct str prefix,
+                 value_wanted *wanted, const void *arg, struct value_list *out, struct err *err)
 {
     (void)s;
     buf_printf(&asked, "%.*s:%.*s%s ", STR_ARG(name), STR_ARG(prefix), wanted ? "?" : "*");
@@ -95,9 +96,11 @@ static void a_source_is_asked_no_more_than_it_takes(void **state)
         { "a=\"\",b=~\"x.*\",b=x", "b=x a:* b:x? " },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        assert_true(matchers_parse(&w.arena, MATCHER_UTF8, str_c(cases[i][0]), &selector, NULL, &w.err));
+        assert_true(
+            matchers_parse(&w.arena, MATCHER_UTF8, str_c(cases[i][0]), &selector, NULL, &w.err));
         each_fault_is_told(select_series);
-        assert_text(text_of("%s: %s", cases[i][0], taken(&asked)), text_of("%s: %s", cases[i][0], cases[i][1]).p);
+        assert_text(text_of("%s: %s", cases[i][0], taken(&asked)),
+                    text_of("%s: %s", cases[i][0], cases[i][1]).p);
         matchers_deinit(&selector);
     }
 }
@@ -109,7 +112,8 @@ static void any_two_matchers_give_the_series_that_both_accept(void **state)
     enum { KINDS = 2 * 4 * ARRAY_LEN(texts) };
     struct matcher kinds[KINDS];
     for (size_t i = 0; i < KINDS; i++)
-        assert_true(matcher_init(&kinds[i], (enum match_op)(i / 2 % 4), i % 2 ? STR("a") : STR("b"), str_c(texts[i / 8]), &w.err));
+        assert_true(matcher_init(&kinds[i], (enum match_op)(i / 2 % 4), i % 2 ? STR("a") : STR("b"),
+                                 str_c(texts[i / 8]), &w.err));
     for (size_t i = 0; i < KINDS * KINDS; i += 2) {
         struct matcher two[] = { kinds[i % KINDS], kinds[i / KINDS] };
         selector = (struct matchers){ two, 2 };
@@ -132,9 +136,11 @@ static void matchers_and_their_searches_are_bounded(void **state)
 {
     (void)state;
     assert_true(select_by_many(4096, STR("x")));
-    assert_refused(select_by_many(4097, STR("x")), ERR_LIMIT, "a selector has more than 4096 matchers");
+    assert_refused(select_by_many(4097, STR("x")), ERR_LIMIT,
+                   "a selector has more than 4096 matchers");
     assert_true(select_by_many(256, STR("")));
-    assert_refused(select_by_many(257, STR("")), ERR_LIMIT, "a selector has more than 256 matchers that search the values of a label");
+    assert_refused(select_by_many(257, STR("")), ERR_LIMIT,
+                   "a selector has more than 256 matchers that search the values of a label");
     buf_deinit(&asked);
 }
 

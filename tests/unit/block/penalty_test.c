@@ -20,7 +20,8 @@ static void a_replica_is_left_only_when_it_is_silent(void **state)
     (void)state;
     struct raw_samples a = { 0 }, b = { 0 }, out = { 0 };
     struct arena arena;
-    static const int64_t want[] = { 10, 20, 30, 40, 50, 60, 70, 92, 102, 112, 122, 132, 142, 152, 162, 172, 182, 192 };
+    static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
+                                    112, 122, 132, 142, 152, 162, 172, 182, 192 };
     arena_init(&arena, ARENA_NO_LIMIT);
     push(&a, 10, 70, 10);
     push(&a, 130, 190, 10);
@@ -43,7 +44,8 @@ static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
     struct raw_samples x = { 0 }, y = { 0 }, out = { 0 };
     size_t n = 0;
     for (; *a; a++)
-        raw_samples_push(&x, &(struct raw_sample){ .t = *a - 2, .v = 1 }); /* also before the epoch */
+        raw_samples_push(&x,
+                         &(struct raw_sample){ .t = *a - 2, .v = 1 }); /* also before the epoch */
     for (; *b; b++)
         raw_samples_push(&y, &(struct raw_sample){ .t = *b - 2 });
     penalty_merge(&x, &y, NULL, &out);
@@ -69,7 +71,9 @@ static void a_histogram_after_a_change_of_replica_may_be_a_reset(void **state)
 {
     (void)state;
     const struct float_histogram h = { .hint = RESET_NO };
-    struct raw_sample a[] = { { .t = 0, .fh = &h }, { .t = 1, .fh = &h }, { .t = 20000, .fh = &h } },
+    struct raw_sample a[] = { { .t = 0, .fh = &h },
+                              { .t = 1, .fh = &h },
+                              { .t = 20000, .fh = &h } },
                       b[] = { { .t = 9000, .fh = &h }, { .t = 9001, .fh = &h } };
     static const enum counter_reset_hint want[] = { RESET_NO, RESET_NO, RESET_UNKNOWN, RESET_NO };
     struct raw_samples out = { 0 };

@@ -40,7 +40,8 @@ static struct postings *series_of(uint32_t from, uint32_t step, size_t n)
 static struct model random_list(struct rng *r)
 {
     struct model m = { 0 };
-    const uint64_t percent = rng_below(r, 101), from = rng_below(r, NUMBERS / 2), to = from + rng_below(r, 2 * NUMBERS);
+    const uint64_t percent = rng_below(r, 101), from = rng_below(r, NUMBERS / 2),
+                   to = from + rng_below(r, 2 * NUMBERS);
     for (size_t i = from; i < to && i < NUMBERS; i++)
         m.has[i] = rng_below(r, 100) < percent;
     m.p = list_of_set(m.has, rng_below(r, 2));
@@ -94,7 +95,8 @@ static void any_tree_gives_its_set_in_order(void **state)
             at = !seeks ? at + 1 : target > at ? target : at;
             while (at < BASE || (at < BASE + NUMBERS && !m.has[at - BASE]))
                 at++;
-            assert_int_equal(seeks ? postings_seek(m.p, target) : postings_next(m.p), at < BASE + NUMBERS);
+            assert_int_equal(seeks ? postings_seek(m.p, target) : postings_next(m.p),
+                             at < BASE + NUMBERS);
             assert_true(at >= BASE + NUMBERS || m.p->at == at);
         }
         assert_false(postings_seek(m.p, 0) && m.p->kind <= POSTINGS_BITS);
@@ -111,7 +113,8 @@ static void a_seek_finds_each_place_of_a_list_and_reads_nothing_beside_it(void *
         for (uint32_t i = 0; i < n; i++)
             put_be32(&bytes[i], v[i] = 2 * i + 1);
         for (uint32_t i = 0; i < 2 * (2 * n + 1); i++) {
-            struct postings *p = i % 2 ? postings_list(&w.arena, v, n) : postings_be(&w.arena, (const uint8_t *)bytes, n);
+            struct postings *p = i % 2 ? postings_list(&w.arena, v, n)
+                                       : postings_be(&w.arena, (const uint8_t *)bytes, n);
             assert_int_equal(postings_seek(p, i / 2), i / 2 < 2 * n);
             assert_true(i / 2 == 2 * n || p->at == (i / 2 | 1));
         }
@@ -123,8 +126,10 @@ static void a_seek_finds_each_place_of_a_list_and_reads_nothing_beside_it(void *
 static void what_changes_nothing_is_left_out_and_the_shortest_list_leads(void **state)
 {
     (void)state;
-    struct postings *none = postings_empty(&w.arena), *two = series_of(1, 1, 2), *three = series_of(1, 1, 3), *four = series_of(1, 1, 4);
-    assert_true(none->estimate == 0 && !postings_seek(none, 0) && !postings_seek(none, 0) && !postings_next(none));
+    struct postings *none = postings_empty(&w.arena), *two = series_of(1, 1, 2),
+                    *three = series_of(1, 1, 3), *four = series_of(1, 1, 4);
+    assert_true(none->estimate == 0 && !postings_seek(none, 0) && !postings_seek(none, 0) &&
+                !postings_next(none));
     assert_ptr_equal(postings_and(&w.arena, (struct postings *[]){ two }, 1), two);
     assert_ptr_equal(postings_and(&w.arena, (struct postings *[]){ two, none }, 2), none);
     assert_ptr_equal(postings_without(&w.arena, two, none), two);
@@ -152,10 +157,12 @@ static void a_union_is_a_bitmap_if_its_numbers_are_many_and_near(void **state)
         { 4100, 128 + 4101 * 256 - 64, POSTINGS_LIST, 4 * 4100 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct postings *v[] = { series_of(cases[i].last, 0, 1), series_of(191, 1, cases[i].n - 1) };
+        struct postings *v[] = { series_of(cases[i].last, 0, 1),
+                                 series_of(191, 1, cases[i].n - 1) };
         struct arena small;
         arena_init(&small, cases[i].bytes - 1);
-        assert_refused(postings_union(&small, v, 2, &w.err), ERR_LIMIT, "too many series: the query's memory is full");
+        assert_refused(postings_union(&small, v, 2, &w.err), ERR_LIMIT,
+                       "too many series: the query's memory is full");
         struct postings *p = postings_union(&w.arena, v, 2, &w.err);
         assert_true(p->kind == cases[i].kind && p->estimate == cases[i].n);
         assert_true(p->kind != POSTINGS_BITS || 8 * p->u.bits.n == cases[i].bytes);
@@ -191,7 +198,8 @@ static void lists_are_gathered_while_there_is_memory(void **state)
     assert_true(value_list_add(&l, postings_empty(&w.arena), &w.err) && l.n == 0);
     for (size_t n = 1; n <= 32; n++)
         assert_true(value_list_add(&l, series_of(0, 1, n), &w.err));
-    assert_refused(value_list_add(&l, series_of(0, 1, 1), &w.err), ERR_LIMIT, "too many label values: the query's memory is full");
+    assert_refused(value_list_add(&l, series_of(0, 1, 1), &w.err), ERR_LIMIT,
+                   "too many label values: the query's memory is full");
     for (size_t i = 0; i < 32; i++)
         assert_int_equal(l.v[i]->estimate, i + 1);
     arena_deinit(&small);

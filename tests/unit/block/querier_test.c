@@ -3,7 +3,8 @@
 
 #define NAMED "block " ULID("A") ": "
 
-static const char series[] = "a=1,b=1: 10=1 20=2|30=3 40=4|50=H5 60=H6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: 10=1";
+static const char series[] =
+    "a=1,b=1: 10=1 20=2|30=3 40=4|50=H5 60=H6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: 10=1";
 
 struct query {
     const char *matchers;
@@ -22,14 +23,16 @@ static const char *answer(struct block *block, struct query x)
     struct buf b = { 0 };
     if (x.lends)
         block_querier_lend_labels(q);
-    bool ok = querier_select(q, matchers_of(x.matchers), &(struct select_hints){ .limit = x.limit }, &set, &w.err);
+    bool ok = querier_select(q, matchers_of(x.matchers), &(struct select_hints){ .limit = x.limit },
+                             &set, &w.err);
     if (ok)
         set->may_reuse = x.reuses;
     while (ok && (ok = series_set_next(set, &s, &w.err)) && s) {
         show_labels(&b, s->labels);
         buf_c(&b, ": ");
         columns_reset(&c);
-        ok = x.encoded ? series_chunks(s, x.from, x.to, show_chunk, &b, &w.err) : series_read(s, x.from, x.to, &c, &w.err);
+        ok = x.encoded ? series_chunks(s, x.from, x.to, show_chunk, &b, &w.err)
+                       : series_read(s, x.from, x.to, &c, &w.err);
         buf_c(&b, shown_columns(&c));
     }
     assert_true(!ok || (series_set_next(set, &s, &w.err) && !s));
@@ -51,21 +54,30 @@ static void expect(struct block *b, struct query x, const char *samples, const c
     }
 }
 
-#define QUERY(m, a, b, c, d, ...) (struct query){ .matchers = m, .mint = a, .maxt = b, .from = c, .to = d, __VA_ARGS__ }
+#define QUERY(m, a, b, c, d, ...)                                                                  \
+    (struct query)                                                                                 \
+    {                                                                                              \
+        .matchers = m, .mint = a, .maxt = b, .from = c, .to = d, __VA_ARGS__                       \
+    }
 
 static void a_query_gets_the_series_that_match_and_touch_its_time(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
-    expect(b, everything, "a=1,b=1: 10=1 20=2 30=3 40=4 50=F5 60=F6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: 10=1", series);
+    expect(b, everything,
+           "a=1,b=1: 10=1 20=2 30=3 40=4 50=F5 60=F6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: "
+           "10=1",
+           series);
     expect(b, QUERY("b=1", 20, 30, 0, 99), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
     expect(b, QUERY("b=1", 0, 99, 20, 30), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
     expect(b, QUERY("b=1", 0, 99, 21, 49), "a=1,b=1: 30=3 40=4", "a=1,b=1: 30=3 40=4");
     expect(b, QUERY("", 21, 29, 0, 99), "a=2,b=2,d=1: ", "a=2,b=2,d=1: 20=2 40=4");
-    expect(b, QUERY("", 60, 70, 0, 99), "a=1,b=1: 60=F6; a=1,c=1: 70=7", "a=1,b=1: 50=H5 60=H6; a=1,c=1: 70=7");
+    expect(b, QUERY("", 60, 70, 0, 99), "a=1,b=1: 60=F6; a=1,c=1: 70=7",
+           "a=1,b=1: 50=H5 60=H6; a=1,c=1: 70=7");
     expect(b, QUERY("", 71, 99, 0, 99), "", "");
     expect(b, QUERY("a=4", 0, 99, 0, 99), "", "");
-    expect(b, QUERY("", 0, 40, 0, 10, .limit = 2), "a=1,b=1: 10=1; a=2,b=2,d=1: ", "a=1,b=1: 10=1 20=2; a=2,b=2,d=1: ");
+    expect(b, QUERY("", 0, 40, 0, 10, .limit = 2),
+           "a=1,b=1: 10=1; a=2,b=2,d=1: ", "a=1,b=1: 10=1 20=2; a=2,b=2,d=1: ");
     block_release(b);
 }
 
@@ -73,8 +85,8 @@ static void what_is_deleted_is_not_seen(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
-    delete(b, "", 20, 50);
-    delete(b, "c=1", 0, 99);
+    delete (b, "", 20, 50);
+    delete (b, "c=1", 0, 99);
     expect(b, everything, "a=1,b=1: 10=1 60=F6; a=3: 10=1", "a=1,b=1: 10=1|60=H6; a=3: 10=1");
     expect(b, QUERY("", 30, 40, 0, 99), "", "");
     expect(b, QUERY("", 30, 60, 0, 99), "a=1,b=1: 60=F6", "a=1,b=1: 60=H6");
@@ -88,17 +100,19 @@ static void a_querier_holds_its_block_and_appends_to_what_is_there(void **state)
     struct series_set *set;
     struct series *first, *s;
     struct columns c = { 0 };
-    delete(b, "b=1", 20, 50);
+    delete (b, "b=1", 20, 50);
     struct querier *q = block_querier(b, &w.arena, 0, 99);
-    delete(b, "", 0, 99);
+    delete (b, "", 0, 99);
     block_release(b);
-    assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err) && series_set_next(set, &first, &w.err));
+    assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err) &&
+                series_set_next(set, &first, &w.err));
     while (series_set_next(set, &s, &w.err) && s)
         assert_true(series_read(s, 20, 20, &c, &w.err));
     assert_true(series_read(first, 0, 99, &c, &w.err));
     assert_string_equal(shown_columns(&c), "20=2 10=1 60=F6");
     for (size_t n = 0; n < 2; n++)
-        assert_refused(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT, "enough");
+        assert_refused(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT,
+                       "enough");
     columns_deinit(&c);
     querier_close(q);
 }
@@ -112,10 +126,11 @@ static void only_chunks_that_are_wanted_are_read_and_damage_marks_the_block(void
     expect(b, QUERY("", 0, 99, 21, 99), "a=1: 30=3", "a=1: 30=3");
     assert_false(b->damaged);
     for (int encoded = 0; encoded < 2; encoded++) {
-        assert_true(str_starts(str_c(answer(b, QUERY("", 20, 20, 0, 99, .encoded = encoded))), STR("a=1: " NAMED "checksum mismatch")));
+        assert_true(str_starts(str_c(answer(b, QUERY("", 20, 20, 0, 99, .encoded = encoded))),
+                               STR("a=1: " NAMED "checksum mismatch")));
         assert_true(atomic_exchange(&b->damaged, false));
     }
-    delete(b, "", 20, 20);
+    delete (b, "", 20, 20);
     expect(b, everything, "a=1: 10=1 30=3", "a=1: 10=1|30=3");
     block_release(b);
 }
@@ -127,7 +142,8 @@ static const char *listed(struct block *block, const char *name, const char *mat
     const struct matchers *ms = matchers ? matchers_of(matchers) : NULL;
     struct strs v = { NULL, 9 };
     struct buf b = { 0 };
-    const bool ok = name ? querier_label_values(q, str_c(name), ms, limit, &v, &w.err) : querier_label_names(q, ms, limit, &v, &w.err);
+    const bool ok = name ? querier_label_values(q, str_c(name), ms, limit, &v, &w.err)
+                         : querier_label_names(q, ms, limit, &v, &w.err);
     for (size_t i = 0; ok && i < v.n; i++)
         buf_printf(&b, "%s%.*s", i ? " " : "", STR_ARG(v.v[i]));
     buf_c(&b, ok ? "" : w.err.text);
@@ -143,14 +159,17 @@ static void names_and_values_are_those_of_the_series_that_match(void **state)
         size_t limit;
         const char *wanted;
     } cases[] = {
-        { NULL, NULL, 0, "a b c d" }, { NULL, "", 3, "a b c" },     { NULL, "", 5, "a b c d" },  { NULL, "a=1", 0, "a b c" },
-        { NULL, "b!=1", 3, "a b c" }, { NULL, "a=4", 0, "" },       { "a", NULL, 0, "1 2 3" },   { "a", "", 2, "1 2" },
-        { "a", "", 1, "1" },          { "a", "a!=1", 0, "2 3" },    { "a", "a!=1 a!=3", 0, "2" }, { "a", "b!=", 0, "1 2" },
-        { "a", "d=1", 0, "2" },       { "a", "d= a!=1", 0, "3" },   { "a", "b=3", 0, "" },       { "e", NULL, 0, "" },
+        { NULL, NULL, 0, "a b c d" }, { NULL, "", 3, "a b c" },     { NULL, "", 5, "a b c d" },
+        { NULL, "a=1", 0, "a b c" },  { NULL, "b!=1", 3, "a b c" }, { NULL, "a=4", 0, "" },
+        { "a", NULL, 0, "1 2 3" },    { "a", "", 2, "1 2" },        { "a", "", 1, "1" },
+        { "a", "a!=1", 0, "2 3" },    { "a", "a!=1 a!=3", 0, "2" }, { "a", "b!=", 0, "1 2" },
+        { "a", "d=1", 0, "2" },       { "a", "d= a!=1", 0, "3" },   { "a", "b=3", 0, "" },
+        { "e", NULL, 0, "" },
     };
     struct block *b = given_block('A', series);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(listed(b, cases[i].name, cases[i].matchers, cases[i].limit), cases[i].wanted);
+        assert_string_equal(listed(b, cases[i].name, cases[i].matchers, cases[i].limit),
+                            cases[i].wanted);
     block_release(b);
 }
 
@@ -191,10 +210,13 @@ static void a_query_whose_memory_is_full_is_told_so(void **state)
     assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err));
     a.limit_bytes = a.used_bytes + 700;
     assert_refused(querier_label_names(q, NULL, 0, &v, &w.err), ERR_LIMIT, series_refused);
-    assert_refused(querier_label_names(q, matchers_of("b="), 0, &v, &w.err), ERR_LIMIT, values_refused);
+    assert_refused(querier_label_names(q, matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                   values_refused);
     a.limit_bytes = a.used_bytes + 700;
-    assert_refused(querier_label_values(q, STR("a"), NULL, 0, &v, &w.err), ERR_LIMIT, values_refused);
-    assert_refused(querier_label_values(q, STR("a"), matchers_of("b="), 0, &v, &w.err), ERR_LIMIT, series_refused);
+    assert_refused(querier_label_values(q, STR("a"), NULL, 0, &v, &w.err), ERR_LIMIT,
+                   values_refused);
+    assert_refused(querier_label_values(q, STR("a"), matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                   series_refused);
     a.limit_bytes = a.used_bytes + 700;
     set->may_reuse = true;
     for (int i = 0; i < 100; i++)
@@ -217,7 +239,8 @@ static void a_damaged_index_is_told_by_whoever_meets_it(void **state)
     assert_true(atomic_exchange(&b->damaged, false));
     assert_string_equal(listed(b, NULL, "c=", 0), "index: read series: invalid checksum");
     b = with_damage(b, "index", 95);
-    assert_string_equal(answer(b, QUERY("a=x", 0, 9, 0, 9)), NAMED "read postings: index: invalid checksum");
+    assert_string_equal(answer(b, QUERY("a=x", 0, 9, 0, 9)),
+                        NAMED "read postings: index: invalid checksum");
     assert_true(b->damaged);
     assert_string_equal(listed(b, NULL, "a=x", 0), "read postings: index: invalid checksum");
     assert_string_equal(listed(b, "b", "a=x", 0), "read postings: index: invalid checksum");
@@ -226,7 +249,8 @@ static void a_damaged_index_is_told_by_whoever_meets_it(void **state)
     assert_string_equal(listed(b, "a", "b=z", 0), "");
     b->index.names[0].end--;
     assert_string_equal(listed(b, "a", NULL, 0), "index: postings table ends inside an entry");
-    b = with_index(b, (struct index_parts){ 2, 16, SMALL_SYMBOLS, "01 7f 02 01 00 00 08", "00000001 00000002", "00000001 02 00 00 2c" });
+    b = with_index(b, (struct index_parts){ 2, 16, SMALL_SYMBOLS, "01 7f 02 01 00 00 08",
+                                            "00000001 00000002", "00000001 02 00 00 2c" });
     assert_string_equal(answer(b, everything), "index: unknown symbol");
     assert_string_equal(listed(b, NULL, "c=", 0), "index: unknown symbol");
     block_release(b);

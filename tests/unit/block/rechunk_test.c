@@ -26,15 +26,20 @@ static void decoding_appends_what_is_in_range_and_not_deleted(void **state)
 {
     (void)state;
     static const char *const chunks[] = {
-        "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9", "9=h1 10=h2 20=h3 60=h4 61=h5", "10=F1 50=F2 51=F3",
-        "20=1 21=2", "20=h1 21=h2", "11=stale",
+        "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9",
+        "9=h1 10=h2 20=h3 60=h4 61=h5",
+        "10=F1 50=F2 51=F3",
+        "20=1 21=2",
+        "20=h1 21=h2",
+        "11=stale",
     };
     struct raw_samples s = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(chunks); i++) {
         const struct encoded_chunk c = chunk_of(chunks[i]);
         assert_true(raw_decode(&c, 10, 60, &gone, &w.arena, &s, &w.err));
     }
-    assert_string_equal(shown_samples(&s), "10=2 19=3 31=6 60=8 10=h2,on 60=h4,on 10=F1 51=F3 11=stale");
+    assert_string_equal(shown_samples(&s),
+                        "10=2 19=3 31=6 60=8 10=h2,on 60=h4,on 10=F1 51=F3 11=stale");
     raw_samples_deinit(&s);
     assert_true(!s.v && !s.n);
 }
@@ -50,13 +55,17 @@ static void a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged(void **state)
         { { 1, 2, 9, STR("") }, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (9)" },
         { cut_short(chunk_of("1=1 2=2")), ERR_CORRUPT, "chunk ends inside a sample" },
         { cut_short(chunk_of("1=h1 2=h2")), ERR_CORRUPT, "histogram chunk: ends inside a sample" },
-        { { 1, 2, CHUNK_HISTOGRAM, STR("") }, ERR_CORRUPT, "histogram chunk: shorter than its header" },
+        { { 1, 2, CHUNK_HISTOGRAM, STR("") },
+          ERR_CORRUPT,
+          "histogram chunk: shorter than its header" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct chunk_list in = chunks_of(STR("0=1 1=1|2=1 3=1")), out = { .arena = &w.arena };
-        assert_refused(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err), cases[i].code, cases[i].text);
+        assert_refused(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err),
+                       cases[i].code, cases[i].text);
         chunk_list_borrow(&in, &cases[i].chunk);
-        assert_refused(chunks_settle(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code, cases[i].text);
+        assert_refused(chunks_settle(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
+                       cases[i].text);
         assert_string_equal(shown_list(&out), "");
         chunk_list_deinit(&in);
     }
@@ -80,7 +89,8 @@ static void the_first_run_wins_and_a_switch_of_source_may_be_a_reset(void **stat
         { "2=1 3=1", "1=2 2=2", "1=2 2=1 3=1" },
         { "1=1", "", "1=1" },
         { "", "", "" },
-        { "0=h1 1=h1 2=h2 5=h5 6=h6", "0=f1 3=f3 4=f4", "1=h1,on 2=h2,on 3=f3 4=f4,on 5=h5 6=h6,on" },
+        { "0=h1 1=h1 2=h2 5=h5 6=h6", "0=f1 3=f3 4=f4",
+          "1=h1,on 2=h2,on 3=f3 4=f4,on 5=h5 6=h6,on" },
         { "0=h1 2=h2", "0=h1 1=h1", "1=h1,on 2=h2" },
         { "1=H1 3=H3", "2=F2", "1=H1 2=F2 3=H3" },
     };
@@ -132,7 +142,8 @@ static void the_chunk_of_a_reset_says_so(void **state)
     (void)state;
     struct chunk_list l = chunks_of(STR("1=h2 2=h1 3=H1"));
     assert_int_equal(l.n, 3);
-    assert_true(l.v[0].bytes.p[2] == '\0' && l.v[1].bytes.p[2] == '\x80' && l.v[2].bytes.p[2] == '\xc0');
+    assert_true(l.v[0].bytes.p[2] == '\0' && l.v[1].bytes.p[2] == '\x80' &&
+                l.v[2].bytes.p[2] == '\xc0');
     chunk_list_deinit(&l);
 }
 
@@ -155,7 +166,8 @@ static void a_visitor_that_refuses_is_shown_no_more(void **state)
     struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
     for (size_t n = 0; n < 5; n++) {
         size_t left = n;
-        assert_refused(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err), ERR_LIMIT, "enough");
+        assert_refused(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err), ERR_LIMIT,
+                       "enough");
         assert_int_equal(left, SIZE_MAX);
     }
     raw_samples_deinit(&s);
@@ -165,7 +177,9 @@ static void deleted_samples_leave_their_chunk_whole(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "-5=1 20=2 40=3 50=4", "-5=1 40=3" }, { "20=1 30=2", "" }, { "10=h1 20=h2 40=h3", "10=h1 40=h3,on" },
+        { "-5=1 20=2 40=3 50=4", "-5=1 40=3" },
+        { "20=1 30=2", "" },
+        { "10=h1 20=h2 40=h3", "10=h1 40=h3,on" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const struct encoded_chunk c = chunk_of(cases[i][0]);
@@ -181,7 +195,8 @@ static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
     (void)state;
     static const char *const cases[][2] = {
         { "", "" },
-        { "88=3 89=3 90=3|13=2 14=2 15=2|10=1 11=1 12=1", "10=1 11=1 12=1|13=2 14=2 15=2|88=3 89=3 90=3" },
+        { "88=3 89=3 90=3|13=2 14=2 15=2|10=1 11=1 12=1",
+          "10=1 11=1 12=1|13=2 14=2 15=2|88=3 89=3 90=3" },
         { "8=1 9=1|91=1 92=1", "" },
         { "9=1 10=2|90=3 91=4", "10=2|90=3" },
         { "9=1 10=1 11=1 12=1|88=2 89=2 90=2 91=2", "10=1 11=1|12=1|88=2 89=2|90=2" },
@@ -190,13 +205,15 @@ static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
         { "10=1 11=1 12=1|10=2 11=2 12=2", "10=1 11=1|12=1" },
         { "10=1 12=1|10=2 11=2", "10=2 11=2|12=1" },
         { "10=1 11=1|10=2 12=2", "10=1 11=1|12=2" },
-        { "10=1 40=1|20=2|30=3 50=3|50=4 60=4|61=5 62=5 63=5", "10=1 20=2|30=3 40=1|50=3 60=4|61=5 62=5 63=5" },
+        { "10=1 40=1|20=2|30=3 50=3|50=4 60=4|61=5 62=5 63=5",
+          "10=1 20=2|30=3 40=1|50=3 60=4|61=5 62=5 63=5" },
         { "10=h1 12=h3|11=1", "10=h1|11=1|12=h3" },
     };
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
         struct arena other;
         arena_init(&other, ARENA_NO_LIMIT);
-        struct chunk_list in = chunks_of(str_c(cases[i / 2][0])), out = { .arena = i % 2 ? &other : &w.arena };
+        struct chunk_list in = chunks_of(str_c(cases[i / 2][0])),
+                          out = { .arena = i % 2 ? &other : &w.arena };
         assert_true(chunks_settle(&in, 10, 90, (struct raw_limits){ .samples = 2 }, &out, &w.err));
         if (i / 2 == 1)
             assert_int_equal(out.v[0].bytes.p == in.v[0].bytes.p, out.arena == in.arena);
@@ -206,7 +223,8 @@ static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
     }
 }
 
-static void last_wins(const struct raw_samples *x, const struct raw_samples *y, struct arena *a, struct raw_samples *out)
+static void last_wins(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
+                      struct raw_samples *out)
 {
     buf_printf(&w.forgotten, "(%s)+(%s) ", shown_samples(x), shown_samples(y));
     raw_merge(y, x, a, out);
@@ -215,9 +233,11 @@ static void last_wins(const struct raw_samples *x, const struct raw_samples *y, 
 static void another_merger_is_given_the_run_and_each_next_chunk(void **state)
 {
     (void)state;
-    struct chunk_list in = chunks_of(STR("3=3|2=2 3=2|1=1 2=1|0=1|1=1 2=1")), out = { .arena = &w.arena };
+    struct chunk_list in = chunks_of(STR("3=3|2=2 3=2|1=1 2=1|0=1|1=1 2=1")),
+                      out = { .arena = &w.arena };
     assert_true(chunks_settle_with(last_wins, &in, 1, 9, RAW_MERGE_LIMITS, &out, &w.err));
-    assert_string_equal(taken(&w.forgotten), "()+(1=1 2=1) (1=1 2=1)+(2=2 3=2) (1=1 2=2 3=2)+(3=3) ");
+    assert_string_equal(taken(&w.forgotten),
+                        "()+(1=1 2=1) (1=1 2=1)+(2=2 3=2) (1=1 2=2 3=2)+(3=3) ");
     assert_string_equal(shown_list(&out), "1=1 2=2 3=3");
     assert_string_equal(shown_list(&in), "1=1 2=1|2=2 3=2|3=3");
 }

@@ -37,7 +37,8 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
     if (!ok || !segments_open(&r, w.fs, STR("b"), &w.err))
         return false;
     for (size_t i = 0; i < n; i++) {
-        assert_true(segments_chunk(&r, refs[i], &got, &w.err) && got.encoding == i + 1 && str_eq(got.bytes, v[i].bytes));
+        assert_true(segments_chunk(&r, refs[i], &got, &w.err) && got.encoding == i + 1 &&
+                    str_eq(got.bytes, v[i].bytes));
         buf_printf(places, "%u:%u ", (unsigned)(refs[i] >> 32), (unsigned)refs[i]);
         bytes += segments_chunk_bytes(&got);
     }
@@ -92,7 +93,9 @@ static void faults_of_the_disk_are_told(void **state)
     (void)state;
     assert_int_equal(each_fault_is_told(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
     struct segments_writer x;
-    const struct chunk_bytes large = { 1, { arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER } };
+    const struct chunk_bytes large = {
+        1, { arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER }
+    };
     assert_true(segments_writer_open(&x, w.fs, STR("b"), &w.err));
     w.calls_to_fault = 2;
     assert_refused(segments_write(&x, &large, 1, &(uint64_t){ 0 }, &w.err), ERR_IO, "fault");
@@ -152,7 +155,9 @@ static const char *chunk_at(struct str bytes, uint64_t ref)
 {
     struct buf b = { 0 };
     struct file_map files[2] = { [1].map = { (const uint8_t *)bytes.p, bytes.n } };
-    const struct segments_reader r = { .files = files, .files_count = 2, .fetch = fetch, .fetch_arg = &b };
+    const struct segments_reader r = {
+        .files = files, .files_count = 2, .fetch = fetch, .fetch_arg = &b
+    };
     struct chunk_bytes c;
     if (segments_chunk(&r, (UINT64_C(1) << 32) + ref, &c, &w.err))
         buf_printf(&b, "%u %.*s", c.encoding, STR_ARG(c.bytes));
@@ -174,9 +179,12 @@ static void a_chunk_is_fetched_bounded_and_summed(void **state)
     assert_string_equal(chunk_at(str_sub(good, 0, 12), 8), TOO_SHORT " size data field");
     assert_string_equal(chunk_at(str_sub(good, 0, 13), 8), "1:8+5 1:8+12 " TOO_SHORT);
     assert_string_equal(chunk_at(str_sub(good, 0, 15), 8), "1:8+5 1:8+12 " TOO_SHORT);
-    assert_string_equal(chunk_at(bytes_of(HEADER "ffffffffffffffffffffffffffffffff"), 8), "1:8+5 " TOO_SHORT);
-    assert_string_equal(chunk_at(wrong, 8), text_of("1:8+5 1:8+12 corrupt: checksum mismatch expected:%x, actual:%x",
-                                                    get_be32(good.p + 12), crc32c(0, wrong.p + 9, 3)).p);
+    assert_string_equal(chunk_at(bytes_of(HEADER "ffffffffffffffffffffffffffffffff"), 8),
+                        "1:8+5 " TOO_SHORT);
+    assert_string_equal(chunk_at(wrong, 8),
+                        text_of("1:8+5 1:8+12 corrupt: checksum mismatch expected:%x, actual:%x",
+                                get_be32(good.p + 12), crc32c(0, wrong.p + 9, 3))
+                            .p);
     w.calls_to_fault = 1;
     assert_string_equal(chunk_at(good, 8), "1:8+5 fault");
     w.calls_to_fault = 2;
@@ -201,12 +209,15 @@ static void only_a_long_scan_gives_its_pages_back(void **state)
         { 0, "0:0 0:1048575", "" },
         { 0, "0:0 0:1048576", "0+1310720 1048576+262144 " },
     };
-    struct file_map files[] = { { .fs = w.fs, .map.n = 1 << 30 }, { .fs = w.fs, .map.n = BASE + 150 } };
+    struct file_map files[] = { { .fs = w.fs, .map.n = 1 << 30 },
+                                { .fs = w.fs, .map.n = BASE + 150 } };
     const struct segments_reader r = { .files = files, .files_count = 2 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct segments_scan s = { .trail_bytes = cases[i].trail_bytes };
         for (struct str rest = str_c(cases[i].places), one; next_piece(&rest, ' ', &one);)
-            segments_scan_at(&r, &s, (uint64_t)(one.p[0] - '0') << 32 | (uint64_t)(BASE + integer(str_from(one, 2))));
+            segments_scan_at(&r, &s,
+                             (uint64_t)(one.p[0] - '0') << 32 |
+                                 (uint64_t)(BASE + integer(str_from(one, 2))));
         segments_scan_end(&r, &s);
         assert_string_equal(taken(&w.forgotten), cases[i].forgotten);
     }

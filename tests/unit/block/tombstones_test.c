@@ -17,7 +17,8 @@ static void intervals_are_a_set_of_moments(void **state)
         struct intervals s = { 0 };
         bool gone[MOMENTS + 1] = { false };
         for (int k = 0; k < 8; k++) {
-            int64_t mint = (int64_t)rng_below(&rng, MOMENTS), maxt = mint - 1 + (int64_t)rng_below(&rng, 6);
+            int64_t mint = (int64_t)rng_below(&rng, MOMENTS),
+                    maxt = mint - 1 + (int64_t)rng_below(&rng, 6);
             intervals_add(&s, (struct interval){ mint, maxt });
             for (int64_t t = mint; t <= maxt && t < MOMENTS; t++)
                 gone[t] = true;
@@ -26,7 +27,8 @@ static void intervals_are_a_set_of_moments(void **state)
             assert_true(s.v[i - 1].maxt + 1 < s.v[i].mint); /* T1 */
         for (int64_t t = 0; t < MOMENTS; t++) {
             assert_int_equal(intervals_contain(&s, t, t), gone[t]);
-            assert_int_equal(intervals_overlap(&s, t, t + 1), gone[t] || intervals_contain(&s, t + 1, t + 1));
+            assert_int_equal(intervals_overlap(&s, t, t + 1),
+                             gone[t] || intervals_contain(&s, t + 1, t + 1));
             if (t + 1 < MOMENTS)
                 assert_int_equal(intervals_contain(&s, t, t + 1), gone[t] && gone[t + 1]);
         }
@@ -51,7 +53,8 @@ static void a_file_comes_back_and_damage_is_told(void **state)
     tombstones_encode(&t, &b);
     assert_true(tombstones_decode(buf_view(&b), &back, &err));
     assert_int_equal(tombstones_count(&back), 3);
-    assert_true(intervals_contain(tombstones_get(&back, 7), INT64_MIN, -5) && intervals_contain(tombstones_get(&back, 7), 0, 9));
+    assert_true(intervals_contain(tombstones_get(&back, 7), INT64_MIN, -5) &&
+                intervals_contain(tombstones_get(&back, 7), 0, 9));
     assert_true(intervals_contain(tombstones_get(&back, UINT64_MAX), 3, INT64_MAX));
     assert_null(tombstones_get(&back, 8));
     tombstones_deinit(&back);
@@ -119,9 +122,12 @@ static void a_body_is_a_version_and_entries(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
-    assert_refused(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT, "invalid tombstone format");
-    assert_refused(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT, "invalid tombstone format");
-    assert_true(tombstones_decode_body(bytes_of("01"), &t, &w.err) && tombstones_decode_body(bytes_of("01 07 01 02"), &t, &w.err));
+    assert_refused(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT,
+                   "invalid tombstone format");
+    assert_refused(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT,
+                   "invalid tombstone format");
+    assert_true(tombstones_decode_body(bytes_of("01"), &t, &w.err) &&
+                tombstones_decode_body(bytes_of("01 07 01 02"), &t, &w.err));
     assert_true(tombstones_count(&t) == 1 && intervals_contain(tombstones_get(&t, 7), -1, 1));
     tombstones_deinit(&t);
 }

@@ -9,10 +9,12 @@ static void a_new_name_begins_with_its_time_and_goes_on_by_chance(void **state)
     struct rng r;
     struct ulid back;
     rng_seed(&r, 1);
-    const struct ulid a = ulid_new(32 * 32 + 31, &r), b = ulid_new(32 * 32 + 31, &r), last = ulid_new(0xffffffffffff, &r);
+    const struct ulid a = ulid_new(32 * 32 + 31, &r), b = ulid_new(32 * 32 + 31, &r),
+                      last = ulid_new(0xffffffffffff, &r);
     assert_memory_equal(a.text, "000000010Z", 10);
     assert_memory_equal(last.text, "7ZZZZZZZZZ", 10);
-    assert_true(ulid_time(&a) == 32 * 32 + 31 && ulid_time(&last) == 0xffffffffffff && !ulid_eq(&a, &b));
+    assert_true(ulid_time(&a) == 32 * 32 + 31 && ulid_time(&last) == 0xffffffffffff &&
+                !ulid_eq(&a, &b));
     memset(&back, 'x', sizeof back);
     assert_true(ulid_parse(ulid_str(&last), &back));
     assert_string_equal(back.text, last.text);
@@ -23,8 +25,9 @@ static void only_26_characters_of_the_alphabet_are_a_name(void **state)
 {
     (void)state;
     static const struct str bad[] = {
-        STR_INIT("0000000000000000000000000"),  STR_INIT("000000000000000000000000000"), STR_INIT("80000000000000000000000000"),
-        STR_INIT("/0000000000000000000000000"), STR_INIT("0000000000000000000000000U"),  STR_INIT("0000000000000000000000000a"),
+        STR_INIT("0000000000000000000000000"),   STR_INIT("000000000000000000000000000"),
+        STR_INIT("80000000000000000000000000"),  STR_INIT("/0000000000000000000000000"),
+        STR_INIT("0000000000000000000000000U"),  STR_INIT("0000000000000000000000000a"),
         STR_INIT("0000000000000000000000000\0"),
     };
     struct ulid u;

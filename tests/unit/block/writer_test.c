@@ -21,7 +21,8 @@ static bool write_small_index(void)
     static const struct index_chunk chunks[] = { { -1, 1, 8 }, { 3, 7, 6 }, { 10, 10, 32 } };
     struct index_writer x;
     return begin_index(&x) && index_writer_series(&x, first, 1, chunks, 2, &w.err) &&
-           index_writer_series(&x, second, 2, chunks + 2, 1, &w.err) && index_writer_finish(&x, &w.err);
+           index_writer_series(&x, second, 2, chunks + 2, 1, &w.err) &&
+           index_writer_finish(&x, &w.err);
 }
 
 static void an_index_has_the_bytes_of_its_format(void **state)
@@ -55,7 +56,8 @@ static void series_and_chunks_must_ascend(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct index_writer x;
         assert_true(begin_index(&x) && index_writer_series(&x, first, 2, NULL, 0, &w.err));
-        const bool ok = index_writer_series(&x, cases[i].symbols, cases[i].labels, cases[i].chunks, 2, &w.err);
+        const bool ok =
+            index_writer_series(&x, cases[i].symbols, cases[i].labels, cases[i].chunks, 2, &w.err);
         assert_string_equal(ok ? "" : w.err.text, cases[i].refusal ? cases[i].refusal : "");
         assert_true(ok || w.err.code == ERR_CORRUPT);
         index_writer_abandon(&x);
@@ -70,7 +72,8 @@ static void the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib(v
     assert_true(begin_index(&x) && index_writer_series(&x, labels, 0, NULL, 0, &w.err));
     x.out.at = (uint64_t)UINT32_MAX * 16 - x.out.pending.n;
     assert_true(index_writer_series(&x, labels, 1, NULL, 0, &w.err));
-    assert_refused(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT, "index: past 64 GiB");
+    assert_refused(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT,
+                   "index: past 64 GiB");
     index_writer_abandon(&x);
 }
 
@@ -108,7 +111,8 @@ static void a_block_is_durable_or_leaves_nothing(void **state)
     assert_string_equal(listing("d"), ULID("A") " ");
     assert_string_equal(listing("d/" ULID("A")), "chunks index meta.json tombstones ");
     struct block *b = opened('A');
-    assert_string_equal(shown_block(b), "a=1: 1=1 2=2|3=h1 4=h2,on 5=h3,on|6=f1; a=3: 7=1; b=1: 8=1");
+    assert_string_equal(shown_block(b),
+                        "a=1: 1=1 2=2|3=h1 4=h2,on 5=h3,on|6=f1; a=3: 7=1; b=1: 8=1");
     block_release(b);
 }
 
@@ -133,7 +137,8 @@ static void windows_of_aggregates_are_neither_floats_nor_histograms(void **state
     assert_true(block_writer_open(&x, w.fs, STR("."), &meta.ulid, symbols, 4, &w.err));
     assert_true(block_writer_series(&x, (const uint32_t[]){ 0, 2 }, 1, &c, 1, &w.err));
     assert_true(block_writer_finish(&x, &meta, &written, &w.err) && written);
-    assert_true(meta.stats.samples == 1 && meta.stats.float_samples == 0 && meta.stats.histogram_samples == 0);
+    assert_true(meta.stats.samples == 1 && meta.stats.float_samples == 0 &&
+                meta.stats.histogram_samples == 0);
 }
 
 static void without_a_sample_there_is_no_block(void **state)

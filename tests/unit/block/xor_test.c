@@ -26,7 +26,8 @@ static void put(struct chunk *c, int64_t t, uint64_t v)
 }
 
 /* A copy of exactly the size, so that a load past the end is seen. Times that are said to ascend do. */
-static bool decode_told(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends, struct err *err)
+static bool decode_told(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
+                        struct err *err)
 {
     uint8_t *copy = malloc(n ? n : 1);
     memcpy(copy, p, n);
@@ -45,18 +46,26 @@ static bool decode(const uint8_t *p, size_t n, int64_t *t, double *v, struct err
 static uint64_t random_value(struct rng *r, int kind, uint64_t last)
 {
     switch (kind) {
-    case 0: return last;
-    case 1: return f64_bits((double)rng_below(r, 1000));
-    case 2: return rng_u64(r);
-    case 3: return f64_bits(rng_unit(r));
-    case 4: return STALE_NAN_BITS;
-    default: return last ^ (UINT64_C(1) << rng_below(r, 64));
+    case 0:
+        return last;
+    case 1:
+        return f64_bits((double)rng_below(r, 1000));
+    case 2:
+        return rng_u64(r);
+    case 3:
+        return f64_bits(rng_unit(r));
+    case 4:
+        return STALE_NAN_BITS;
+    default:
+        return last ^ (UINT64_C(1) << rng_below(r, 64));
     }
 }
 
 static int64_t random_step(struct rng *r, int kind)
 {
-    static const uint64_t spans[] = { 1, 3, 8191, 8193, 65535, 65537, 524287, 524289, UINT64_C(1) << 40 };
+    static const uint64_t spans[] = { 1,      3,      8191,
+                                      8193,   65535,  65537,
+                                      524287, 524289, UINT64_C(1) << 40 };
     return kind == 0 ? 15000 : 1 + (int64_t)rng_below(r, spans[rng_below(r, 9)]);
 }
 
@@ -164,7 +173,8 @@ static void counters_in_step_come_back_and_their_cuts_are_noticed(void **state)
         struct err err = { 0 };
         c.state = (struct xor_state){ 0 };
         for (size_t i = 0; i < N; i++) {
-            const uint64_t change = rng_below(&r, 4) ? rng_u64(&r) >> (64 - width) << rng_below(&r, 65 - width) : 0;
+            const uint64_t change =
+                rng_below(&r, 4) ? rng_u64(&r) >> (64 - width) << rng_below(&r, 65 - width) : 0;
             want_t[i] = (int64_t)i * 15000 + (rng_below(&r, 40) == 0);
             want_v[i] = (i ? want_v[i - 1] : 0) ^ change;
             put(&c, want_t[i], want_v[i]);
@@ -219,10 +229,12 @@ static void the_short_way_writes_the_same_bytes(void **state)
         int64_t t = 0;
         uint64_t v = 0;
         for (int i = 0; i < 500; i++) {
-            t += 15000 + (rng_u64(&r) % 9 == 0) + (i % 50 ? 0 : 8190 + i / 50 % 4); /* around what 14 bits hold */
+            t += 15000 + (rng_u64(&r) % 9 == 0) +
+                 (i % 50 ? 0 : 8190 + i / 50 % 4); /* around what 14 bits hold */
             v ^= rng_u64(&r) % 3 ? rng_u64(&r) >> (64 - width) << (64 - width) / 2 : 0;
             put(&usual, t, v);
-            if (i > 0 && xor_append_steady(&steady.state, steady.bytes + xor_bytes(&steady.state) - 1, t, v)) {
+            if (i > 0 && xor_append_steady(&steady.state,
+                                           steady.bytes + xor_bytes(&steady.state) - 1, t, v)) {
                 steady.state.t = t;
                 steady.state.v = v;
                 taken++;
@@ -272,7 +284,8 @@ static void both_writers_take_the_smallest_class_and_keep_their_window(void **st
     }
     xor_chunk_put_all(&at_once, t, v, ARRAY_LEN(t));
     assert_bytes(xor_chunk_view(&at_once), bits_of(taken(&bits)));
-    assert_bytes(str_of((const char *)one_by_one.bytes, xor_bytes(&one_by_one.state)), xor_chunk_view(&at_once));
+    assert_bytes(str_of((const char *)one_by_one.bytes, xor_bytes(&one_by_one.state)),
+                 xor_chunk_view(&at_once));
     mem_free(at_once.bytes);
 }
 
@@ -285,9 +298,19 @@ static void times_are_said_to_ascend_while_they_cannot_wrap(void **state)
         size_t n;
         bool ascends;
     } cases[] = {
-        { { 0 }, 0, false },   { { far }, 1, true },        { { far + 1 }, 1, false },       { { -far }, 1, true },    { { -far - 1 }, 1, false },
-        { { 0, 1 }, 2, true }, { { 0, calm }, 2, true },    { { 0, calm + 1 }, 2, false },   { { 0, 0 }, 2, false },   { { 0, 1, 1 }, 3, false },
-        { { 0, 2, 3 }, 3, true }, { { 0, 1, calm + 1 }, 3, true }, { { 0, 1, calm + 2 }, 3, false },
+        { { 0 }, 0, false },
+        { { far }, 1, true },
+        { { far + 1 }, 1, false },
+        { { -far }, 1, true },
+        { { -far - 1 }, 1, false },
+        { { 0, 1 }, 2, true },
+        { { 0, calm }, 2, true },
+        { { 0, calm + 1 }, 2, false },
+        { { 0, 0 }, 2, false },
+        { { 0, 1, 1 }, 3, false },
+        { { 0, 2, 3 }, 3, true },
+        { { 0, 1, calm + 1 }, 3, true },
+        { { 0, 1, calm + 2 }, 3, false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct xor_chunk c = { 0 };

@@ -16,11 +16,12 @@ static void sync_blocks(void)
 {
     static char reads[] = "reads";
     struct err err;
-    say_failure(bucket_blocks_sync(&all, site.bucket, scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
+    say_failure(bucket_blocks_sync(&all, site.bucket,
+                                   scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
                 &err);
     for (size_t i = 0; i < all.n && scenario_has("sizes"); i++)
-        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text, (unsigned long long)all.v[i]->size_bytes,
-                     spy_time(all.v[i]->modified_ms));
+        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text,
+                     (unsigned long long)all.v[i]->size_bytes, spy_time(all.v[i]->modified_ms));
     if (!scenario_has("quiet"))
         spy_blocks_say(&all);
 }
@@ -50,7 +51,8 @@ static void accepts(void)
     f.rules_count = label.n > 0;
     const struct block_filter still = block_filter_at(&f, now);
     for (size_t i = 0; i < all.n; i++) {
-        assert_int_equal(block_filter_accepts(&f, all.v[i], now), block_filter_accepts(&still, all.v[i], now));
+        assert_int_equal(block_filter_accepts(&f, all.v[i], now),
+                         block_filter_accepts(&still, all.v[i], now));
         if (block_filter_accepts(&f, all.v[i], now))
             buf_printf(&line, "%s%s", line.n ? " " : "", all.v[i]->ulid.text);
     }
@@ -63,8 +65,9 @@ static void groups(void)
 {
     const struct str without[] = { scenario_word(1), scenario_word(2) };
     struct block_groups gs = { 0 };
-    block_groups_build(&gs, all.v, all.n,
-                       &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
+    block_groups_build(
+        &gs, all.v, all.n,
+        &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
     for (const struct block_group *g = gs.v; g < gs.v + gs.n; g++) {
         struct buf line = { 0 };
         assert_ptr_equal(block_groups_find(&gs, g->labels, g->resolution_ms), g);
@@ -72,7 +75,8 @@ static void groups(void)
         buf_printf(&line, "%s %s:", g->key.p, scenario_show(g->labels));
         for (size_t i = 0; i < g->n; i++) {
             const struct bucket_block *cover = block_group_covers(g, g->v[i]);
-            buf_printf(&line, cover ? " %s (in %s)" : " %s%s", g->v[i]->ulid.text, cover ? cover->ulid.text : "");
+            buf_printf(&line, cover ? " %s (in %s)" : " %s%s", g->v[i]->ulid.text,
+                       cover ? cover->ulid.text : "");
         }
         say_and_free(&line);
     }
@@ -84,11 +88,13 @@ static void groups(void)
 static void upload(void)
 {
     struct thanos_file stale = { .name = STR("stale") };
-    const struct thanos_meta t = {
-        .labels = scenario_labels(scenario_word(2)), .source = STR("ruler"), .files = &stale, .files_count = 1
-    };
+    const struct thanos_meta t = { .labels = scenario_labels(scenario_word(2)),
+                                   .source = STR("ruler"),
+                                   .files = &stale,
+                                   .files_count = 1 };
     struct err err;
-    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t, scenario_has("hashes"), 1500, &err),
+    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t,
+                                    scenario_has("hashes"), 1500, &err),
                 &err);
 }
 
@@ -146,7 +152,8 @@ int main(void)
         { "unmark", with_block },   { "thanos", thanos },
         SPY_BLOCKS_VERBS,           { 0 },
     };
-    static const char *const paths[] = { "tests/unit/bucketblocks/sync.scn", "tests/unit/bucketblocks/groups.scn",
+    static const char *const paths[] = { "tests/unit/bucketblocks/sync.scn",
+                                         "tests/unit/bucketblocks/groups.scn",
                                          "tests/unit/bucketblocks/transfer.scn",
                                          "tests/unit/bucketblocks/thanos_meta.scn", NULL };
     return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);

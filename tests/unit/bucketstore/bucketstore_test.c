@@ -27,8 +27,12 @@ static size_t blocks_kept(struct fs *fs)
 /* One process, which is asked for the first blocks, one after the other. */
 static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t blocks)
 {
-    struct bucket_store *s = bucket_store_new(&(struct bucket_store_options){ .bucket = b, .fs = fs, .folder = STR("kept"), .folder_bytes_max = bytes_max,
-                                                                              .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } });
+    struct bucket_store *s = bucket_store_new(
+        &(struct bucket_store_options){ .bucket = b,
+                                        .fs = fs,
+                                        .folder = STR("kept"),
+                                        .folder_bytes_max = bytes_max,
+                                        .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } });
     struct arena a;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -36,7 +40,9 @@ static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t b
     for (int64_t t = 1; t < blocks * WIDTH_MS; t += WIDTH_MS) {
         struct store_part *parts;
         size_t n;
-        assert_true(bucket_store_source(s).open(s, &a, &(struct store_request){ .mint = t, .maxt = t }, &parts, &n, &(struct strs){ 0 }, &err));
+        assert_true(bucket_store_source(s).open(s, &a,
+                                                &(struct store_request){ .mint = t, .maxt = t },
+                                                &parts, &n, &(struct strs){ 0 }, &err));
         assert_int_equal(n, 1);
         querier_close(parts->querier);
     }
@@ -56,7 +62,13 @@ static void the_folder_is_bounded_between_syncs_and_over_restarts(void **state)
     rng_seed(&rng, 1);
     for (int64_t t = 0; t < BLOCKS * WIDTH_MS; t += WIDTH_MS) {
         const struct ulid u = ulid_new(t, &rng);
-        assert_true(give_block(b, fs, &u, &(struct given_block){ .labels = { &server, 1 }, .mint = t, .maxt = t + WIDTH_MS, .step_ms = 100, .series = 1 }, &err));
+        assert_true(give_block(b, fs, &u,
+                               &(struct given_block){ .labels = { &server, 1 },
+                                                      .mint = t,
+                                                      .maxt = t + WIDTH_MS,
+                                                      .step_ms = 100,
+                                                      .series = 1 },
+                               &err));
     }
     serve(b, fs, 1, BLOCKS);
     assert_int_equal(blocks_kept(fs), 1);
@@ -71,6 +83,7 @@ static void the_folder_is_bounded_between_syncs_and_over_restarts(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(the_folder_is_bounded_between_syncs_and_over_restarts) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        the_folder_is_bounded_between_syncs_and_over_restarts) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

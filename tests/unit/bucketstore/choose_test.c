@@ -17,8 +17,9 @@ static void coarse_blocks_first_and_fine_ones_in_gaps(void **state)
      * 1 h      |----|
      * 5 m      |---------|         |--
      * raw      |----|----|----|----|--  */
-    struct known_block v[] = { { 0, 10, 0, 0 },  { 10, 20, 0, 1 }, { 20, 30, 0, 2 },      { 30, 40, 0, 3 },
-                               { 40, 50, 0, 4 }, { 0, 20, 300000, 5 }, { 40, 50, 300000, 6 }, { 0, 10, 3600000, 7 } };
+    struct known_block v[] = { { 0, 10, 0, 0 },       { 10, 20, 0, 1 },     { 20, 30, 0, 2 },
+                               { 30, 40, 0, 3 },      { 40, 50, 0, 4 },     { 0, 20, 300000, 5 },
+                               { 40, 50, 300000, 6 }, { 0, 10, 3600000, 7 } };
     const struct known_block *out[ARRAY_LEN(v)];
     (void)state;
     choose_sort(v, ARRAY_LEN(v));
@@ -48,13 +49,14 @@ static bool has(const struct known_block *b, int64_t t)
     return b->mint <= t && t < b->maxt;
 }
 
-static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint, int64_t maxt,
-                      int64_t max_ms)
+static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint,
+                      int64_t maxt, int64_t max_ms)
 {
     for (int64_t t = mint; t <= maxt && b->resolution_ms <= max_ms; t++) {
         bool hidden = false;
         for (size_t i = 0; i < BLOCKS; i++)
-            hidden |= has(&v[i], t) && v[i].resolution_ms > b->resolution_ms && v[i].resolution_ms <= max_ms;
+            hidden |= has(&v[i], t) && v[i].resolution_ms > b->resolution_ms &&
+                      v[i].resolution_ms <= max_ms;
         if (has(b, t) && !hidden)
             return true;
     }
@@ -71,11 +73,12 @@ static void a_block_is_chosen_where_no_coarser_one_is(void **state)
         const struct known_block *out[BLOCKS];
         int chosen[BLOCKS] = { 0 };
         for (size_t i = 0; i < BLOCKS; i++) {
-            const int64_t from = (int64_t)(rng_u64(&rng) % TIMES), width = 1 + (int64_t)(rng_u64(&rng) % 4);
+            const int64_t from = (int64_t)(rng_u64(&rng) % TIMES),
+                          width = 1 + (int64_t)(rng_u64(&rng) % 4);
             v[i] = (struct known_block){ from, from + width, (int64_t)(rng_u64(&rng) % 3), i };
         }
-        const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES), maxt = mint + (int64_t)(rng_u64(&rng) % TIMES),
-                      max_ms = round % 4 - 1;
+        const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES),
+                      maxt = mint + (int64_t)(rng_u64(&rng) % TIMES), max_ms = round % 4 - 1;
         choose_sort(v, BLOCKS);
         for (const struct known_block *b = v + 1; b < v + BLOCKS; b++)
             assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <=

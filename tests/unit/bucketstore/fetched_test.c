@@ -36,15 +36,15 @@ static void store(void)
     char folder[] = "kept";
     end_process();
     w.registry = metric_registry_new();
-    w.s =
-        bucket_store_new(&(struct bucket_store_options){ .bucket = site.bucket,
-                                                         .fs = site.fs,
-                                                         .folder = str_c(folder),
-                                                         .filter = spy_filter(),
-                                                         .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
-                                                         .registry = w.registry,
-                                                         .parallel = scenario_has("parallel") ? spy_parallel : NULL,
-                                                         .parallel_arg = reads });
+    w.s = bucket_store_new(&(struct bucket_store_options){
+        .bucket = site.bucket,
+        .fs = site.fs,
+        .folder = str_c(folder),
+        .filter = spy_filter(),
+        .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
+        .registry = w.registry,
+        .parallel = scenario_has("parallel") ? spy_parallel : NULL,
+        .parallel_arg = reads });
     folder[0] = '?';
 }
 
@@ -62,7 +62,8 @@ static void info(void)
     struct store_info i;
     source.info(source.arg, scenario_arena(), &i);
     assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
-    scenario_say("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint, (long long)i.maxt);
+    scenario_say("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint,
+                 (long long)i.maxt);
     for (size_t k = 0; k < i.spans_count; k++)
         scenario_say("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),
                      spy_time(i.spans[k].maxt));
@@ -72,8 +73,9 @@ static struct matchers matchers_of(const char *option)
 {
     struct matchers ms = { 0 };
     struct err err;
-    assert_true(!scenario_has(option) || matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_option(option), &ms,
-                                                        &(struct matcher_notice){ 0 }, &err));
+    assert_true(!scenario_has(option) ||
+                matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_option(option), &ms,
+                               &(struct matcher_notice){ 0 }, &err));
     return ms;
 }
 
@@ -121,8 +123,8 @@ static void ask(void)
         scenario_say("warning: %.*s", STR_ARG(warnings.v[i]));
     for (size_t i = 0; i < n; i++) {
         struct querier *one = parts[i].querier;
-        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external), spy_time(parts[i].resolution_ms),
-                     spy_time(one->mint), spy_time(one->maxt));
+        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external),
+                     spy_time(parts[i].resolution_ms), spy_time(one->mint), spy_time(one->maxt));
         if (scenario_has("read"))
             say_samples(one);
         if (scenario_has("hold"))
@@ -162,16 +164,20 @@ static void need(void)
     struct err err;
     char last = 0;
     size_t got;
-    assert_true(num_parse_u64(scenario_word(1), 10, &file) && num_parse_u64(scenario_word(2), 10, &page) &&
+    assert_true(num_parse_u64(scenario_word(1), 10, &file) &&
+                num_parse_u64(scenario_word(2), 10, &page) &&
                 num_parse_u64(scenario_word(3), 10, &n));
-    const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0), before = w.one->bytes;
+    const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0),
+                   before = w.one->bytes;
     if (!w.one->block->chunks.fetch(w.one, (size_t)file, at, n, &err)) {
         scenario_say_err(&err);
     } else {
-        assert_true(site.fs->open(site.fs,
-                                  arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1),
-                                  FS_READ, &copy, &err));
-        assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) && (got == 0 || last == 'x'));
+        assert_true(site.fs->open(
+            site.fs,
+            arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1),
+            FS_READ, &copy, &err));
+        assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) &&
+                    (got == 0 || last == 'x'));
         site.fs->close(site.fs, copy);
     }
     if (w.one->bytes != before)
@@ -204,7 +210,7 @@ int main(void)
         SPY_BLOCKS_VERBS,
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/bucketstore/bucketstore.scn", "tests/unit/bucketstore/fetched.scn",
-                                         NULL };
+    static const char *const paths[] = { "tests/unit/bucketstore/bucketstore.scn",
+                                         "tests/unit/bucketstore/fetched.scn", NULL };
     return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
 }

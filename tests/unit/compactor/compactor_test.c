@@ -37,8 +37,13 @@ static void begin(struct fixture *f)
     rng_seed(&f->rng, 1);
     now_ms = 1000 * HOUR;
     f->series = 1;
-    f->o = (struct compactor_options){ .bucket = f->b, .fs = memfs_fs(f->disk), .dir = STR("work"), .now = now, .level_max = 4,
-                                       .delete_delay_ms = 48 * HOUR, .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } };
+    f->o = (struct compactor_options){ .bucket = f->b,
+                                       .fs = memfs_fs(f->disk),
+                                       .dir = STR("work"),
+                                       .now = now,
+                                       .level_max = 4,
+                                       .delete_delay_ms = 48 * HOUR,
+                                       .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } };
 }
 
 static void end(struct fixture *f)
@@ -52,7 +57,11 @@ static void end(struct fixture *f)
 static struct ulid give(struct fixture *f, const char *server, int64_t from, int64_t to)
 {
     struct label label = { STR("server"), str_c(server) };
-    const struct given_block g = { .labels = { &label, 1 }, .mint = from * HOUR, .maxt = to * HOUR, .step_ms = HOUR / 2, .series = f->series };
+    const struct given_block g = { .labels = { &label, 1 },
+                                   .mint = from * HOUR,
+                                   .maxt = to * HOUR,
+                                   .step_ms = HOUR / 2,
+                                   .series = f->series };
     struct ulid u = ulid_new(to * HOUR, &f->rng);
     struct err err = { 0 };
     if (!give_block(f->b, memfs_fs(f->disk), &u, &g, &err))
@@ -80,7 +89,8 @@ static void expect(struct fixture *f, const char *want)
     struct buf got = { 0 };
     for (size_t i = 0; i < f->all.n; i++) {
         const struct bucket_block *b = f->all.v[i];
-        buf_printf(&got, "%s%.*s%d-%d%s", i ? " " : "", STR_ARG(labels_get(b->thanos.labels, STR("server"))), (int)(b->meta.mint / HOUR),
+        buf_printf(&got, "%s%.*s%d-%d%s", i ? " " : "",
+                   STR_ARG(labels_get(b->thanos.labels, STR("server"))), (int)(b->meta.mint / HOUR),
                    (int)(b->meta.maxt / HOUR), b->marked[MARK_DELETION] ? "*" : "");
     }
     if (!str_eq(buf_view(&got), str_c(want)))
@@ -101,11 +111,13 @@ static void an_overlap_sets_its_group_aside_and_no_other(void **state)
     assert_int_equal(round_aside(&f), 1);
     size_t touched = 0;
     for (size_t i = 0; i < f.all.n; i++)
-        touched += f.all.v[i]->marked[MARK_DELETION] && str_eq(labels_get(f.all.v[i]->thanos.labels, STR("server")), STR("a"));
+        touched += f.all.v[i]->marked[MARK_DELETION] &&
+                   str_eq(labels_get(f.all.v[i]->thanos.labels, STR("server")), STR("a"));
     assert_int_equal(touched, 0);
     assert_int_equal(f.all.n, 12); /* b's 0-8 is new */
     struct err err;
-    assert_true(bucket_block_mark(f.b, &odd, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms, NULL, &err));
+    assert_true(bucket_block_mark(f.b, &odd, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
+                                  NULL, &err));
     assert_int_equal(round_aside(&f), 0); /* people have said what to do with it */
     assert_true(bucket_block_unmark(f.b, &odd, MARK_NO_COMPACT, &err));
     f.o.vertical = true;
@@ -141,9 +153,11 @@ static void a_block_whose_successor_is_gone_comes_back(void **state)
     struct ulid u;
     begin(&f);
     u = give(&f, "a", 0, 2);
-    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE), now_ms - 50 * HOUR, NULL, &err));
+    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE),
+                                  now_ms - 50 * HOUR, NULL, &err));
     u = give(&f, "a", 2, 4);
-    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR("by hand"), now_ms - 50 * HOUR, NULL, &err));
+    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR("by hand"),
+                                  now_ms - 50 * HOUR, NULL, &err));
     round_aside(&f);
     expect(&f, "a0-2");
     end(&f);
@@ -159,7 +173,8 @@ static void retention_waits_for_the_coarser_copy(void **state)
     f.o.downsamples = true;
     give(&f, "a", 0, 2); /* too narrow for a copy */
     struct ulid wide = give(&f, "a", 48, 96);
-    assert_true(bucket_block_mark(f.b, &wide, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms, NULL, &err));
+    assert_true(bucket_block_mark(f.b, &wide, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
+                                  NULL, &err));
     round_aside(&f);
     expect(&f, "a0-2* a48-96* a48-96"); /* with its copy, which has no limit */
     assert_int_equal(f.all.v[2]->thanos.resolution_ms, RESOLUTION_5M);
@@ -171,7 +186,8 @@ static void expect_samples(struct fixture *f, const char *want)
 {
     struct buf got = { 0 };
     for (size_t i = 0; i < f->all.n; i++)
-        buf_printf(&got, "%s%d%s", i ? " " : "", (int)f->all.v[i]->meta.stats.samples, f->all.v[i]->marked[MARK_DELETION] ? "*" : "");
+        buf_printf(&got, "%s%d%s", i ? " " : "", (int)f->all.v[i]->meta.stats.samples,
+                   f->all.v[i]->marked[MARK_DELETION] ? "*" : "");
     if (!str_eq(buf_view(&got), str_c(want)))
         fail_msg("%.*s, not %s", STR_ARG(buf_view(&got)), want);
     buf_deinit(&got);
@@ -183,11 +199,14 @@ static void series_go_when_their_rule_says_so(void **state)
     struct fixture f;
     struct err err;
     struct matcher first, server, nobody;
-    assert_true(matcher_init(&first, MATCH_EQ, STR("n"), STR("0"), &err) && matcher_init(&server, MATCH_EQ, STR("server"), STR("b"), &err) &&
+    assert_true(matcher_init(&first, MATCH_EQ, STR("n"), STR("0"), &err) &&
+                matcher_init(&server, MATCH_EQ, STR("server"), STR("b"), &err) &&
                 matcher_init(&nobody, MATCH_EQ, STR("n"), STR("nobody"), &err));
-    const struct series_retention rules[] = { { .text = STR("1"), .matchers = { &first, 1 }, .keep_ms = 997 * HOUR },
-                                              { .text = STR("2"), .matchers = { &server, 1 }, .keep_ms = 997 * HOUR },
-                                              { .text = STR("3"), .matchers = { &nobody, 1 }, .keep_ms = HOUR } };
+    const struct series_retention rules[] = {
+        { .text = STR("1"), .matchers = { &first, 1 }, .keep_ms = 997 * HOUR },
+        { .text = STR("2"), .matchers = { &server, 1 }, .keep_ms = 997 * HOUR },
+        { .text = STR("3"), .matchers = { &nobody, 1 }, .keep_ms = HOUR }
+    };
     begin(&f);
     f.o.series_retention = rules;
     f.o.series_retention_count = ARRAY_LEN(rules);

@@ -50,7 +50,8 @@ static void write_blocks(const struct plan *p, struct buf *out)
     static const char *const kinds[] = { "nothing", "compact", "overlap", "too big" };
     buf_c(out, kinds[p->kind]);
     for (size_t i = 0; i < p->n; i++)
-        buf_printf(out, " %d-%d", (int)(p->v[i]->meta.mint / HOUR), (int)(p->v[i]->meta.maxt / HOUR));
+        buf_printf(out, " %d-%d", (int)(p->v[i]->meta.mint / HOUR),
+                   (int)(p->v[i]->meta.maxt / HOUR));
 }
 
 static void expect(const char *blocks, const char *want, const struct plan_options *o)
@@ -75,16 +76,20 @@ static void windows_are_compacted_once_they_are_full_or_past(void **state)
         { "0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8" },
         { "0-2 2-4 4-6 8-10", "nothing" }, /* 6-8 may still come */
         { "0-2 2-4 4-6 8-10 10-12", "compact 0-2 2-4 4-6" },
-        { "0-2 8-10 10-12 12-14 16-18 18-20", "compact 8-10 10-12 12-14" }, /* one alone is not compacted */
+        { "0-2 8-10 10-12 12-14 16-18 18-20",
+          "compact 8-10 10-12 12-14" }, /* one alone is not compacted */
         { "0-8 8-16 16-24 24-32 32-40 40-48 48-50", "compact 0-8 8-16 16-24 24-32 32-40 40-48" },
         { "0-2 2-4 4-6 6-8x 8-10", "nothing" },
         { "1-3 7-9 8-10 10-12", "overlap 7-9 8-10" },
-        { "6-10 10-12 12-14 14-16 16-18 18-20", "compact 10-12 12-14 14-16" }, /* 6-10 is across the border */
-        { "0-48 48-96 96-144 144-192 192-240 240-288 288-336 336-338", "compact 0-48 48-96 96-144 144-192 192-240 240-288 288-336" },
+        { "6-10 10-12 12-14 14-16 16-18 18-20",
+          "compact 10-12 12-14 14-16" }, /* 6-10 is across the border */
+        { "0-48 48-96 96-144 144-192 192-240 240-288 288-336 336-338",
+          "compact 0-48 48-96 96-144 144-192 192-240 240-288 288-336" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
-    expect("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing", &(struct plan_options){ .level_max = 2 });
+    expect("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing",
+           &(struct plan_options){ .level_max = 2 });
 }
 
 static void marked_blocks_split_their_window(void **state)
@@ -99,16 +104,22 @@ static void marked_blocks_split_their_window(void **state)
 static void an_index_that_would_become_too_big_is_named(void **state)
 {
     (void)state;
-    expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2", &(struct plan_options){ .level_max = 4, .index_bytes_max = 400 });
-    expect("0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8", &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
+    expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
+           &(struct plan_options){ .level_max = 4, .index_bytes_max = 400 });
+    expect("0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8",
+           &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
 }
 
 static void wide_blocks_are_downsampled_once(void **state)
 {
     (void)state;
     struct ulid sources[] = { { "01HX0000000000000000000001" }, { "01HX0000000000000000000002" } };
-    struct bucket_block raw = { .meta = { .maxt = 40 * HOUR, .sources = sources, .sources_count = 2 } };
-    struct bucket_block fine = { .meta = { .maxt = 40 * HOUR, .sources = sources, .sources_count = 1 } }, *v[] = { &fine };
+    struct bucket_block raw = { .meta = {
+                                    .maxt = 40 * HOUR, .sources = sources, .sources_count = 2 } };
+    struct bucket_block fine = { .meta = { .maxt = 40 * HOUR,
+                                           .sources = sources,
+                                           .sources_count = 1 } },
+                        *v[] = { &fine };
     struct block_group coarser = { .v = v, .n = 1 };
     int64_t to_ms;
     assert_true(plan_downsample(&raw, NULL, &to_ms) && to_ms == RESOLUTION_5M);
@@ -166,7 +177,8 @@ static void overlaps_are_named_by_their_first_two(void **state)
 }
 
 /* Of a set that the test has changed: n blocks from the index `first` on. */
-static void expect_of(struct set *set, const struct plan_options *o, enum plan_kind kind, size_t first, size_t n)
+static void expect_of(struct set *set, const struct plan_options *o, enum plan_kind kind,
+                      size_t first, size_t n)
 {
     struct plan p = plan_next(set->v, set->n, o);
     assert_int_equal(p.kind, kind);
@@ -207,9 +219,11 @@ static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct set set;
         read_blocks(&set, rows[i].blocks);
-        set.v[rows[i].deleted_in]->meta.stats = (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
+        set.v[rows[i].deleted_in]->meta.stats =
+            (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
         expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max },
-                  rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in, rows[i].compacted);
+                  rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
+                  rows[i].compacted);
     }
 }
 
@@ -222,17 +236,22 @@ static void the_biggest_index_so_far_is_named(void **state)
     read_blocks(&set, "0-2 2-4 4-6 6-8 8-10");
     set.v[1]->thanos = (struct thanos_meta){ .files = files, .files_count = 2 };
     set.v[2]->thanos = set.v[1]->thanos;
-    set.v[3]->thanos = (struct thanos_meta){ .files = files + 1 }; /* it does not say: all its bytes count */
+    set.v[3]->thanos =
+        (struct thanos_meta){ .files = files + 1 }; /* it does not say: all its bytes count */
     set.v[3]->size_bytes = 1000;
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG, 1, 1);
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 }, PLAN_TOO_BIG, 3, 1); /* 85 % */
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 }, PLAN_COMPACT, 0, 4);
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG,
+              1, 1);
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 }, PLAN_TOO_BIG,
+              3, 1); /* 85 % */
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 }, PLAN_COMPACT,
+              0, 4);
 }
 
 static void each_resolution_has_its_width(void **state)
 {
     (void)state;
-    struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR }, .thanos.resolution_ms = RESOLUTION_5M };
+    struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR },
+                              .thanos.resolution_ms = RESOLUTION_5M };
     int64_t to_ms;
     assert_true(plan_downsample(&b, NULL, &to_ms)); /* nothing covers a block without sources */
     b.meta.mint++;

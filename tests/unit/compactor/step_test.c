@@ -46,7 +46,8 @@ static struct matchers matchers_of(struct str text)
 {
     struct matchers ms;
     struct err err;
-    assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, text, &ms, &(struct matcher_notice){ 0 }, &err));
+    assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, text, &ms,
+                               &(struct matcher_notice){ 0 }, &err));
     return ms;
 }
 
@@ -78,18 +79,21 @@ static void compactor(void)
         .level_max = (int)scenario_number("level-max", 4),
         .index_bytes_max = (uint64_t)scenario_number("index-max", 0),
         .delete_delay_ms = scenario_span("delete-delay", 48 * HOUR),
-        .retention_ms = { scenario_span("keep-raw", 0), scenario_span("keep-5m", 0), scenario_span("keep-1h", 0) },
+        .retention_ms = { scenario_span("keep-raw", 0), scenario_span("keep-5m", 0),
+                          scenario_span("keep-1h", 0) },
         .series_retention = w.rules,
         .series_retention_count = w.rules_count });
     w.registry = metric_registry_new();
-    metric_registry_add(w.registry, compactor_metrics, compactor_metrics_count, compactor_stats(w.c), NULL, NULL);
+    metric_registry_add(w.registry, compactor_metrics, compactor_metrics_count,
+                        compactor_stats(w.c), NULL, NULL);
 }
 
 /* rule TEXT MATCHERS KEEP */
 static void rule(void)
 {
     w.rules[w.rules_count++] =
-        (struct series_retention){ scenario_word(1), matchers_of(scenario_word(2)), scenario_ms(scenario_word(3)) };
+        (struct series_retention){ scenario_word(1), matchers_of(scenario_word(2)),
+                                   scenario_ms(scenario_word(3)) };
 }
 
 /* round [TIME] [--stopped] */
@@ -117,7 +121,8 @@ static void delete_series(void)
     struct matchers ms = matchers_of(scenario_word(2));
     struct err err;
     bool changed;
-    struct block *b = block_open(site.fs, arena_printf(scenario_arena(), "bucket/%s", scenario_word(1).p), &err);
+    struct block *b =
+        block_open(site.fs, arena_printf(scenario_arena(), "bucket/%s", scenario_word(1).p), &err);
     assert_true(b && block_delete(b, &ms, INT64_MIN, INT64_MAX, &changed, &err));
     block_release(b);
     matchers_deinit(&ms);
@@ -152,8 +157,10 @@ int main(void)
         SPY_BLOCKS_VERBS,
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/compactor/step.scn",    "tests/unit/compactor/aside.scn",
-                                         "tests/unit/compactor/clean.scn",   "tests/unit/compactor/rewrite.scn",
-                                         "tests/unit/compactor/backlog.scn", NULL };
+    static const char *const paths[] = {
+        "tests/unit/compactor/step.scn",    "tests/unit/compactor/aside.scn",
+        "tests/unit/compactor/clean.scn",   "tests/unit/compactor/rewrite.scn",
+        "tests/unit/compactor/backlog.scn", NULL
+    };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "config/config.h"
 
@@ -57,7 +57,8 @@ static const void *field(const struct config *c, enum receiver_kind kind, const 
     return at;
 }
 
-static bool says(const struct config *c, enum receiver_kind kind, const char *path, const char *want)
+static bool says(const struct config *c, enum receiver_kind kind, const char *path,
+                 const char *want)
 {
     return str_eq(*(const struct str *)field(c, kind, path), str_c(want));
 }
@@ -68,14 +69,16 @@ static void sections_decide_what_runs(void **state)
     struct config *c = load(MINIMAL);
     assert_true(c->alert_half && !c->prometheus.present);
     config_release(c);
-    c = load("global: {scrape_interval: 15s, external_labels: {a: b}}\nscrape_configs: [{job_name: x}]\n");
+    c = load("global: {scrape_interval: 15s, external_labels: {a: b}}\nscrape_configs: [{job_name: "
+             "x}]\n");
     assert_true(!c->alert_half && c->prometheus.present && !c->route);
     assert_int_equal(c->global.prometheus.scrape.interval_ms, 15000);
     assert_int_equal(c->global.prometheus.scrape.timeout_ms, 10000);
     assert_int_equal(c->global.prometheus.evaluation_interval_ms, 60000);
     assert_int_equal(c->prometheus.jobs_count, 1);
     config_release(c);
-    c = load(MINIMAL "rule_files: [a.yml]\nstorage: {tsdb: {retention: {time: 30d, size: 1GiB}}}\n");
+    c = load(MINIMAL
+             "rule_files: [a.yml]\nstorage: {tsdb: {retention: {time: 30d, size: 1GiB}}}\n");
     assert_true(c->alert_half && c->prometheus.present);
     assert_int_equal(c->prometheus.storage.tsdb->retention->time_ms.v, INT64_C(30) * 86400 * 1000);
     assert_int_equal(c->prometheus.storage.tsdb->retention->size_bytes.v, INT64_C(1) << 30);
@@ -97,12 +100,14 @@ static void sections_decide_what_runs(void **state)
 static void a_null_or_absent_global_means_the_defaults(void **state)
 {
     (void)state;
-    static const char *const texts[] = { MINIMAL "rule_files: []\n", MINIMAL "global:\nrule_files: []\n",
+    static const char *const texts[] = { MINIMAL "rule_files: []\n",
+                                         MINIMAL "global:\nrule_files: []\n",
                                          MINIMAL "global: {}\nrule_files: []\n" };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct config *c = load(texts[i]);
         assert_int_equal(c->global.resolve_timeout_ms, 5 * 60 * 1000);
-        assert_true(c->global.receivers.smtp_require_tls && c->global.receivers.http_config->follow_redirects);
+        assert_true(c->global.receivers.smtp_require_tls &&
+                    c->global.receivers.http_config->follow_redirects);
         assert_true(str_eq(c->global.receivers.opsgenie_api_url, STR("https://api.opsgenie.com/")));
         assert_int_equal(c->global.prometheus.scrape.timeout_ms, 10000);
         config_release(c);
@@ -112,18 +117,24 @@ static void a_null_or_absent_global_means_the_defaults(void **state)
 static void the_first_objection_wins(void **state)
 {
     (void)state;
-    refuses("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, {name: r}]\n",
+    refuses("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
+            "{name: r}]\n",
             "at most one of opsgenie_api_key & opsgenie_api_key_file must be configured");
     refuses("receivers: [{name: r}, {name: r}]\n", "notification config name \"r\" is not unique");
-    refuses("receivers: [{name: r, slack_configs: [{}], webhook_configs: [~]}]\n", "missing webhook config");
+    refuses("receivers: [{name: r, slack_configs: [{}], webhook_configs: [~]}]\n",
+            "missing webhook config");
     refuses("receivers: [{name: r, pushover_configs: [~], slack_configs: [{}]}]\n",
             "no Slack API URL nor App token set either inline or in a file");
-    refuses("route: {receiver: x, continue: true, mute_time_intervals: [a]}\nreceivers: [{name: r}]\n",
-            "root route must not have any mute time intervals");
-    refuses("route: {receiver: x, continue: true, routes: [{receiver: y}]}\nreceivers: [{name: r}]\n",
-            "undefined receiver \"y\" used in route");
-    refuses("route: {receiver: r, continue: true}\nreceivers: [{name: r}]\n", "cannot have continue in root route");
-    refuses("route: {receiver: r, routes: [~]}\nreceivers: [{name: r}]\n", "empty or null route in routes");
+    refuses(
+        "route: {receiver: x, continue: true, mute_time_intervals: [a]}\nreceivers: [{name: r}]\n",
+        "root route must not have any mute time intervals");
+    refuses(
+        "route: {receiver: x, continue: true, routes: [{receiver: y}]}\nreceivers: [{name: r}]\n",
+        "undefined receiver \"y\" used in route");
+    refuses("route: {receiver: r, continue: true}\nreceivers: [{name: r}]\n",
+            "cannot have continue in root route");
+    refuses("route: {receiver: r, routes: [~]}\nreceivers: [{name: r}]\n",
+            "empty or null route in routes");
 }
 
 static void errors_name_their_line(void **state)
@@ -132,34 +143,40 @@ static void errors_name_their_line(void **state)
     struct config_options options = { 0 };
     struct config *c;
     struct err err;
-    assert_false(load_with("route:\n  receiver: r\n  routes:\n  - receiver: x\nreceivers:\n- name: r\n", &options,
-                           &c, NULL, &err));
+    assert_false(
+        load_with("route:\n  receiver: r\n  routes:\n  - receiver: x\nreceivers:\n- name: r\n",
+                  &options, &c, NULL, &err));
     assert_int_equal(err.line, 4);
-    assert_false(load_with(MINIMAL "inhibit_rules:\n- {}\n- equal: ['']\n", &options, &c, NULL, &err));
+    assert_false(
+        load_with(MINIMAL "inhibit_rules:\n- {}\n- equal: ['']\n", &options, &c, NULL, &err));
     assert_int_equal(err.line, 5);
 }
 
 static void receivers_inherit_by_pair_or_by_member(void **state)
 {
     (void)state;
-    struct config *c = load(
-        "global: {opsgenie_api_key: g, mattermost_webhook_url_file: gf, smtp_smarthost: 'h:25', smtp_from: f,\n"
-        "  smtp_auth_password_file: pf, smtp_auth_secret: gs, rocketchat_token: t, rocketchat_token_id: i}\n"
-        "route: {receiver: r}\nreceivers:\n- name: r\n"
-        "  opsgenie_configs: [{api_key_file: of, api_url: 'http://og/x'}]\n"
-        "  mattermost_configs: [{webhook_url: 'http://mm/'}]\n"
-        "  rocketchat_configs: [{token_file: tf}]\n"
-        "  email_configs: [{to: x, auth_password: p, headers: {x-y: z}}]\n");
-    assert_true(says(c, RECEIVER_OPSGENIE, "api_key", "g") && says(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
+    struct config *c = load("global: {opsgenie_api_key: g, mattermost_webhook_url_file: gf, "
+                            "smtp_smarthost: 'h:25', smtp_from: f,\n"
+                            "  smtp_auth_password_file: pf, smtp_auth_secret: gs, "
+                            "rocketchat_token: t, rocketchat_token_id: i}\n"
+                            "route: {receiver: r}\nreceivers:\n- name: r\n"
+                            "  opsgenie_configs: [{api_key_file: of, api_url: 'http://og/x'}]\n"
+                            "  mattermost_configs: [{webhook_url: 'http://mm/'}]\n"
+                            "  rocketchat_configs: [{token_file: tf}]\n"
+                            "  email_configs: [{to: x, auth_password: p, headers: {x-y: z}}]\n");
+    assert_true(says(c, RECEIVER_OPSGENIE, "api_key", "g") &&
+                says(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
     assert_true(says(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
-    assert_true(says(c, RECEIVER_ROCKETCHAT, "token", "t") && says(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
+    assert_true(says(c, RECEIVER_ROCKETCHAT, "token", "t") &&
+                says(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
     assert_true(says(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
     assert_true(says(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
     const struct smtp_smarthost *smarthost = field(c, RECEIVER_EMAIL, "smarthost");
     const enum tristate *require_tls = field(c, RECEIVER_EMAIL, "require_tls");
     struct http_tls_config *const *tls = field(c, RECEIVER_EMAIL, "tls_config");
     const struct str_map *headers = field(c, RECEIVER_EMAIL, "headers");
-    assert_true(says(c, RECEIVER_EMAIL, "auth_password_file", "") && says(c, RECEIVER_EMAIL, "auth_secret", "gs"));
+    assert_true(says(c, RECEIVER_EMAIL, "auth_password_file", "") &&
+                says(c, RECEIVER_EMAIL, "auth_secret", "gs"));
     assert_true(str_eq(smarthost->host, STR("h")) && *require_tls == TRISTATE_TRUE && *tls);
     assert_true(str_eq(str_map_get(headers, STR("X-Y")), STR("z")));
     assert_true(str_eq(str_map_get(headers, STR("To")), STR("x")));
@@ -169,14 +186,17 @@ static void receivers_inherit_by_pair_or_by_member(void **state)
 static void http_settings_are_taken_whole(void **state)
 {
     (void)state;
-    struct config *c = load(
-        "global: {http_config: {proxy_url: 'http://p/', tls_config: {ca_file: ca.pem}}, slack_app_token: tok}\n"
-        "route: {receiver: r}\nreceivers:\n- name: r\n"
-        "  webhook_configs: [{url: 'http://a/'}, {url: 'http://b/', http_config: {bearer_token_file: t}}]\n"
-        "  msteamsv2_configs: [{webhook_url: 'http://t/', http_config: {follow_redirects: false}}]\n"
-        "  slack_configs: [{channel: c, api_url_file: f}]\n");
+    struct config *c = load("global: {http_config: {proxy_url: 'http://p/', tls_config: {ca_file: "
+                            "ca.pem}}, slack_app_token: tok}\n"
+                            "route: {receiver: r}\nreceivers:\n- name: r\n"
+                            "  webhook_configs: [{url: 'http://a/'}, {url: 'http://b/', "
+                            "http_config: {bearer_token_file: t}}]\n"
+                            "  msteamsv2_configs: [{webhook_url: 'http://t/', http_config: "
+                            "{follow_redirects: false}}]\n"
+                            "  slack_configs: [{channel: c, api_url_file: f}]\n");
     const struct receiver_common *a = first(c, RECEIVER_WEBHOOK);
-    const struct receiver_common *b = config_receiver_integration(&c->receivers[0], RECEIVER_WEBHOOK, 1);
+    const struct receiver_common *b =
+        config_receiver_integration(&c->receivers[0], RECEIVER_WEBHOOK, 1);
     assert_ptr_equal(a->http_config, c->global.receivers.http_config);
     assert_true(str_eq(a->http_config->tls_config.ca_file, STR("/etc/am/ca.pem")));
     assert_true(b->http_config->proxy.proxy_url.n == 0);
@@ -194,9 +214,12 @@ static void relative_paths_start_at_the_file(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL "templates: ['t/*.tmpl', '/abs/x.tmpl', '../y']\n"
-                                    "event_recorder: {file_outputs: [{path: e.jsonl}], kafka_outputs: [{brokers: ['k:1'], topic: t, format: ''}]}\n"
-                                    "global: {http_config: {oauth2: {client_id: i, token_url: 'http://t', client_certificate_key_file: k}}}\n");
-    assert_true(str_eq(c->global.receivers.http_config->oauth2->client_certificate_key_file, STR("k"))); /* but this one */
+                                    "event_recorder: {file_outputs: [{path: e.jsonl}], "
+                                    "kafka_outputs: [{brokers: ['k:1'], topic: t, format: ''}]}\n"
+                                    "global: {http_config: {oauth2: {client_id: i, token_url: "
+                                    "'http://t', client_certificate_key_file: k}}}\n");
+    assert_true(str_eq(c->global.receivers.http_config->oauth2->client_certificate_key_file,
+                       STR("k"))); /* but this one */
     assert_true(str_eq(c->templates.v[0], STR("/etc/am/t/*.tmpl")));
     assert_true(str_eq(c->templates.v[1], STR("/abs/x.tmpl")));
     assert_true(str_eq(c->templates.v[2], STR("/etc/y")));
@@ -207,8 +230,8 @@ static void relative_paths_start_at_the_file(void **state)
 static void receivers_carry_their_name_as_a_label(void **state)
 {
     (void)state;
-    struct config *c =
-        load("route: {receiver: r}\nreceivers: [{name: r, labels: {team: a, name: r}}, {name: spare}]\n");
+    struct config *c = load("route: {receiver: r}\nreceivers: [{name: r, labels: {team: a, name: "
+                            "r}}, {name: spare}]\n");
     const struct config_receiver *r = config_receiver_find(c, STR("r"));
     assert_int_equal(r->labels.n, 2);
     assert_true(str_eq(labels_get(r->labels, STR("name")), STR("r")));
@@ -221,10 +244,13 @@ static void jira_texts_take_both_forms(void **state)
 {
     (void)state;
     struct config *c =
-        load("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j/', project: p,\n"
+        load("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j/', "
+             "project: p,\n"
              "  issue_type: t, summary: {enable_update: false}, description: text}]}]\n");
-    assert_true(says(c, RECEIVER_JIRA, "summary.template", "{{ template \"jira.default.summary\" . }}"));
-    assert_int_equal(*(const enum tristate *)field(c, RECEIVER_JIRA, "summary.enable_update"), TRISTATE_FALSE);
+    assert_true(
+        says(c, RECEIVER_JIRA, "summary.template", "{{ template \"jira.default.summary\" . }}"));
+    assert_int_equal(*(const enum tristate *)field(c, RECEIVER_JIRA, "summary.enable_update"),
+                     TRISTATE_FALSE);
     assert_true(says(c, RECEIVER_JIRA, "description.template", "text"));
     config_release(c);
 }
@@ -232,7 +258,8 @@ static void jira_texts_take_both_forms(void **state)
 static void matchers_follow_the_mode(void **state)
 {
     (void)state;
-    const char *text = "route: {receiver: r, routes: [{matchers: ['a=b\\q']}]}\nreceivers: [{name: r}]\n";
+    const char *text =
+        "route: {receiver: r, routes: [{matchers: ['a=b\\q']}]}\nreceivers: [{name: r}]\n";
     struct notices notices;
     struct config_options options = { 0 };
     struct config *c;
@@ -248,8 +275,8 @@ static void matchers_follow_the_mode(void **state)
     options.matcher_mode = MATCHER_CLASSIC;
     assert_true(load_with(text, &options, &c, NULL, &err));
     config_release(c);
-    assert_false(load_with("route: {receiver: r, group_by: ['\xc3\xa9']}\nreceivers: [{name: r}]\n", &options, &c,
-                           NULL, &err));
+    assert_false(load_with("route: {receiver: r, group_by: ['\xc3\xa9']}\nreceivers: [{name: r}]\n",
+                           &options, &c, NULL, &err));
     assert_string_equal(err.text, "invalid label name \"\xc3\xa9\" in group_by list");
     notices_deinit(&notices);
 }
@@ -260,11 +287,14 @@ static void an_error_has_its_line_and_field(void **state)
     static const struct {
         const char *text, *place;
     } cases[] = {
-        { "route:\n  receiver: r\n  routes:\n  - receiver: r\n  - group_wait: 5x\nreceivers: [{name: r}]\n",
+        { "route:\n  receiver: r\n  routes:\n  - receiver: r\n  - group_wait: 5x\nreceivers: "
+          "[{name: r}]\n",
           "line 5: route.routes[1].group_wait: unknown unit \"x\" in duration \"5x\"" },
         { "route: {receiver: r}\nreceivers:\n- name: r\n  webhook_configs:\n  - {url: 'ftp://x'}\n",
-          "line 5: receivers[0].webhook_configs[0].url: invalid URL: unsupported scheme \"ftp\" for URL" },
-        { "route:\n  receiver: other\nreceivers: [{name: r}]\n", "line 2: undefined receiver \"other\" used in route" },
+          "line 5: receivers[0].webhook_configs[0].url: invalid URL: unsupported scheme \"ftp\" "
+          "for URL" },
+        { "route:\n  receiver: other\nreceivers: [{name: r}]\n",
+          "line 2: undefined receiver \"other\" used in route" },
         { "receivers:\n- name: r\n- name: r\nroute: {receiver: r}\n",
           "line 3: notification config name \"r\" is not unique" },
     };
@@ -294,17 +324,19 @@ static void what_is_accepted_but_idle_is_said(void **state)
     struct config *c;
     struct err err;
     notices_init(&notices);
-    assert_true(load_with(MINIMAL "tracing: {endpoint: x}\ninhibit_rules: [{name: a}, {name: a}]\n"
-                                  "event_recorder: {kafka_outputs: [{topic: t, brokers: [b], format: protobuf}]}\n",
-                          &options, &c, &notices, &err));
+    assert_true(load_with(
+        MINIMAL "tracing: {endpoint: x}\ninhibit_rules: [{name: a}, {name: a}]\n"
+                "event_recorder: {kafka_outputs: [{topic: t, brokers: [b], format: protobuf}]}\n",
+        &options, &c, &notices, &err));
     struct buf text = { 0 };
     for (size_t i = 0; i < notices.n; i++) {
         notice_write(&text, &notices.v[i]);
         buf_byte(&text, '\n');
     }
-    assert_string_equal(text.p, "line 3: tracing: accepted, but traces are not exported\n"
-                                "line 5: kafka_outputs: format protobuf is accepted, but events are not sent\n"
-                                "line 4: Inhibition rule name is not unique name=a\n");
+    assert_string_equal(
+        text.p, "line 3: tracing: accepted, but traces are not exported\n"
+                "line 5: kafka_outputs: format protobuf is accepted, but events are not sent\n"
+                "line 4: Inhibition rule name is not unique name=a\n");
     buf_deinit(&text);
     config_release(c);
     notices_deinit(&notices);
@@ -315,12 +347,16 @@ static void a_dump_reads_back_as_itself(void **state)
     (void)state;
     struct config *c =
         load("global: {smtp_smarthost: '[::1]:25', smtp_from: f, slack_api_url: 'http://s/'}\n"
-             "route: {receiver: r, group_by: ['...'], routes: [{match: {a: b}, match_re: {c: d.*}, matchers: "
+             "route: {receiver: r, group_by: ['...'], routes: [{match: {a: b}, match_re: {c: d.*}, "
+             "matchers: "
              "['e!=f']}]}\n"
              "receivers: [{name: r, email_configs: [{to: x}], slack_configs: [{channel: c}],\n"
-             "  rocketchat_configs: [{token: t, token_id: i, fields: [{title: T}], actions: [{imageurl: u}]}]}]\n"
-             "time_intervals: [{name: t, time_intervals: [{times: [{start_time: '09:00', end_time: '24:00'}],\n"
-             "  weekdays: ['monday:friday', sunday], days_of_month: ['1:5', '-3:-1'], months: ['1:3', may]}]}]\n");
+             "  rocketchat_configs: [{token: t, token_id: i, fields: [{title: T}], actions: "
+             "[{imageurl: u}]}]}]\n"
+             "time_intervals: [{name: t, time_intervals: [{times: [{start_time: '09:00', end_time: "
+             "'24:00'}],\n"
+             "  weekdays: ['monday:friday', sunday], days_of_month: ['1:5', '-3:-1'], months: "
+             "['1:3', may]}]}]\n");
     struct buf one = { 0 }, two = { 0 };
     config_dump(c, &one);
     config_release(c);
@@ -340,8 +376,9 @@ static void a_dump_reads_back_as_itself(void **state)
 static void both_lists_of_intervals_are_compiled(void **state)
 {
     (void)state;
-    struct config *c = load(MINIMAL "mute_time_intervals: [{name: m, time_intervals: [{months: ['1']}]}]\n"
-                                    "time_intervals: [{name: t, time_intervals: [{weekdays: []}, {}]}]\n");
+    struct config *c =
+        load(MINIMAL "mute_time_intervals: [{name: m, time_intervals: [{months: ['1']}]}]\n"
+                     "time_intervals: [{name: t, time_intervals: [{weekdays: []}, {}]}]\n");
     const struct named_interval_config *m = &c->mute_time_intervals[0];
     assert_true(time_interval_contains(&m->compiled[0], 0));           /* January 1970 */
     assert_false(time_interval_contains(&m->compiled[0], 40 * 86400)); /* February */
@@ -362,7 +399,8 @@ static void snapshots_are_counted(void **state)
     assert_true(config_hash(STR("")) == 617830161876.0); /* d4 1d 8c d9 8f 00 */
 }
 
-static void count_secrets(void *arg, struct str path, const struct bind_type *owner, const struct bind *field)
+static void count_secrets(void *arg, struct str path, const struct bind_type *owner,
+                          const struct bind *field)
 {
     (void)owner;
     if (field->kind != BIND_KIND_INLINE && field->doc[0] == '\0')
@@ -386,12 +424,13 @@ static void every_row_is_documented_and_secrets_are_hidden(void **state)
 static void what_inherits_beside_its_own_is_shown_so_that_it_loads(void **state)
 {
     (void)state;
-    struct config *c = load("global: {opsgenie_api_key: g, victorops_api_key_file: g, rocketchat_token: g}\n"
-                            "route: {receiver: r}\nevent_recorder: {}\nreceivers:\n- name: r\n"
-                            "  opsgenie_configs: [{api_key_file: f}]\n"
-                            "  victorops_configs: [{api_key: k, routing_key: r}]\n"
-                            "  rocketchat_configs: [{token_file: f, token_id: i}]\n"
-                            "  jira_configs: [{api_url: 'http://j', project: p, issue_type: i, fields: {}}]\n");
+    struct config *c =
+        load("global: {opsgenie_api_key: g, victorops_api_key_file: g, rocketchat_token: g}\n"
+             "route: {receiver: r}\nevent_recorder: {}\nreceivers:\n- name: r\n"
+             "  opsgenie_configs: [{api_key_file: f}]\n"
+             "  victorops_configs: [{api_key: k, routing_key: r}]\n"
+             "  rocketchat_configs: [{token_file: f, token_id: i}]\n"
+             "  jira_configs: [{api_url: 'http://j', project: p, issue_type: i, fields: {}}]\n");
     struct buf one = { 0 }, two = { 0 };
     config_dump(c, &one);
     config_release(c);
@@ -424,22 +463,29 @@ static void a_key_beside_a_merge_adds_to_what_the_merge_brought(void **state)
 {
     (void)state;
     shows("receivers: [{name: r}]\n"
-          "route: {receiver: r, routes: [&db {matchers: [team=db], match: {a: b}, match_re: {c: d}, group_by: [x]},\n"
-          "                              {<<: *db, matchers: [env=prod], match: {e: f}, match_re: {g: h}, group_by: [z]}]}\n",
-          "  - group_by:\n    - z\n    match:\n      a: b\n      e: f\n    match_re:\n      c: d\n      g: h\n"
+          "route: {receiver: r, routes: [&db {matchers: [team=db], match: {a: b}, match_re: {c: "
+          "d}, group_by: [x]},\n"
+          "                              {<<: *db, matchers: [env=prod], match: {e: f}, match_re: "
+          "{g: h}, group_by: [z]}]}\n",
+          "  - group_by:\n    - z\n    match:\n      a: b\n      e: f\n    match_re:\n      c: d\n "
+          "     g: h\n"
           "    matchers:\n    - env=\"prod\"\n    - team=\"db\"\n");
-    const char *pagerduty = "route: {receiver: r}\nreceivers: [{name: r, pagerduty_configs: [{routing_key: k,\n"
-                            "  <<: {details: {a: 1}, http_config: {basic_auth: {username: u}}}, details: {b: 2}, http_config: {}}]}]\n";
+    const char *pagerduty =
+        "route: {receiver: r}\nreceivers: [{name: r, pagerduty_configs: [{routing_key: k,\n"
+        "  <<: {details: {a: 1}, http_config: {basic_auth: {username: u}}}, details: {b: 2}, "
+        "http_config: {}}]}]\n";
     shows(pagerduty, "    details:\n      a: 1\n      b: 2\n");
     shows(pagerduty, "    http_config:\n      follow_redirects");
-    refuses("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: {a: c}}]}\n",
+    refuses("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: "
+            "{a: c}}]}\n",
             "yaml: unmarshal errors:\n  line 2: key \"a\" already set in map");
 }
 
 static void keys_of_further_fields_are_texts(void **state)
 {
     (void)state;
-    shows("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', project: p, issue_type: t,\n"
+    shows("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', "
+          "project: p, issue_type: t,\n"
           "  fields: {on: a, 010: b}}]}]\n",
           "    fields:\n      \"010\": b\n      \"on\": a\n");
 }
@@ -447,11 +493,14 @@ static void keys_of_further_fields_are_texts(void **state)
 static void a_root_route_beside_a_merged_one_groups_by_the_labels_of_both(void **state)
 {
     (void)state;
-    struct config *c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: [a]}\nreceivers: [{name: r}]\n");
+    struct config *c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: "
+                            "[a]}\nreceivers: [{name: r}]\n");
     assert_int_equal(c->route->group_by_labels_count, 3);
-    assert_true(str_eq(c->route->group_by_labels[0], STR("b")) && str_eq(c->route->group_by_labels[2], STR("a")));
+    assert_true(str_eq(c->route->group_by_labels[0], STR("b")) &&
+                str_eq(c->route->group_by_labels[2], STR("a")));
     config_release(c);
-    c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: []}\nreceivers: [{name: r}]\n");
+    c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: []}\nreceivers: "
+             "[{name: r}]\n");
     assert_int_equal(c->route->group_by_labels_count, 0);
     config_release(c);
 }

@@ -40,7 +40,8 @@ static void say_notices(void)
 static void say_section(struct buf *dump, struct str key)
 {
     bool inside = false;
-    for (struct str rest = arena_str_take(scenario_arena(), dump), line; rest.n && str_split(&rest, '\n', &line);) {
+    for (struct str rest = arena_str_take(scenario_arena(), dump), line;
+         rest.n && str_split(&rest, '\n', &line);) {
         inside = ascii_is_alpha(line.p[0]) ? str_starts(line, key) : inside;
         if (inside)
             scenario_say("%.*s", STR_ARG(line));
@@ -61,7 +62,8 @@ static void load(void)
         config_release(w.config);
         w.config = NULL;
         if (!config_load(given(i), &options, &w.config, &w.notices, &err) ||
-            (scenario_has("agent") && !prometheus_config_check_agent(&w.config->prometheus, &err))) {
+            (scenario_has("agent") &&
+             !prometheus_config_check_agent(&w.config->prometheus, &err))) {
             scenario_say("%u:%u: %s", err.line, err.column, err.text);
         } else if (scenario_has("alertmanager")) {
             config_dump(w.config, &dump);
@@ -71,7 +73,8 @@ static void load(void)
             say_section(&dump, scenario_option("prometheus"));
         } else {
             scenario_say("%s%s%zu jobs", w.config->alert_half ? "alerts, " : "",
-                         w.config->prometheus.present ? "metrics, " : "", w.config->prometheus.jobs_count);
+                         w.config->prometheus.present ? "metrics, " : "",
+                         w.config->prometheus.jobs_count);
         }
         say_notices();
     }
@@ -82,11 +85,13 @@ static void about(void)
 {
     const struct config *c = w.config;
     config_owner_retain(w.config);
-    scenario_say("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p, c->sources[0].base.p, c->hash, atomic_load(&c->refs),
+    scenario_say("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p,
+                 c->sources[0].base.p, c->hash, atomic_load(&c->refs),
                  scenario_show(c->global.prometheus.external));
     config_owner_release(w.config);
     for (size_t i = 0; i < c->receivers_count; i++)
-        scenario_say("%s%s", scenario_show(c->receivers[i].labels), c->receivers[i].used ? " is used" : "");
+        scenario_say("%s%s", scenario_show(c->receivers[i].labels),
+                     c->receivers[i].used ? " is used" : "");
     for (size_t i = 0; i < c->prometheus.jobs_count; i++)
         scenario_say("%s%s", c->prometheus.jobs[i]->job_name.p,
                      c->global.prometheus.scrape.start_zeros ? " with zeros" : "");
@@ -99,7 +104,8 @@ static void expand(void)
         struct buf out = { 0 };
         struct str text = scenario_word(i);
         char *exact = mem_dup(text.p, text.n);
-        environment_expand(str_of(exact, text.n), scenario_has("nothing-set") ? NULL : environment, &w.notices, &out);
+        environment_expand(str_of(exact, text.n), scenario_has("nothing-set") ? NULL : environment,
+                           &w.notices, &out);
         scenario_say("%.30s is <%s>", text.p, arena_str_take(scenario_arena(), &out).p);
         say_notices();
         mem_free(exact);
@@ -111,7 +117,9 @@ static void templates(void)
 {
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
     struct err err = { 0 };
-    scenario_say("%s", template_files_parse(set, memfs_fs(w.files), scenario_word(1), &err) ? "fine" : err.text);
+    scenario_say("%s", template_files_parse(set, memfs_fs(w.files), scenario_word(1), &err)
+                           ? "fine"
+                           : err.text);
     template_set_release(set);
 }
 

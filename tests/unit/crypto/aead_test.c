@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "crypto/aead.h"
 
@@ -18,20 +18,24 @@ static void unhex(const char *hex, struct buf *out)
 static void published_vectors_hold_for_every_key_size(void **state)
 {
     (void)state;
-    static const char plain_hex[] = "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a721c3c0c95956809532fcf0e2449a6b525"
+    static const char plain_hex[] = "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a"
+                                    "721c3c0c95956809532fcf0e2449a6b525"
                                     "b16aedf5aa0de657ba637b39";
     static const char aad_hex[] = "feedfacedeadbeeffeedfacedeadbeefabaddad2";
     static const struct {
         const char *key, *sealed;
     } cases[] = {
         { "feffe9928665731c6d6a8f9467308308",
-          "42831ec2217774244b7221b784d0d49ce3aa212f2c02a4e035c17e2329aca12e21d514b25466931c7d8f6a5aac84aa051ba30b396a0aac973d58"
+          "42831ec2217774244b7221b784d0d49ce3aa212f2c02a4e035c17e2329aca12e21d514b25466931c7d8f6a5a"
+          "ac84aa051ba30b396a0aac973d58"
           "e0915bc94fbc3221a5db94fae95ae7121a47" },
         { "feffe9928665731c6d6a8f9467308308feffe9928665731c",
-          "3980ca0b3c00e841eb06fac4872a2757859e1ceaa6efd984628593b40ca1e19c7d773d00c144c525ac619d18c84a3f4718e2448b2fe324d9ccda"
+          "3980ca0b3c00e841eb06fac4872a2757859e1ceaa6efd984628593b40ca1e19c7d773d00c144c525ac619d18"
+          "c84a3f4718e2448b2fe324d9ccda"
           "27102519498e80f1478f37ba55bd6d27618c" },
         { "feffe9928665731c6d6a8f9467308308feffe9928665731c6d6a8f9467308308",
-          "522dc1f099567d07f47f37a32a84427d643a8cdcbfe5c0c97598a2bd2555d1aa8cb08e48590dbb3da7b08b1056828838c5f61e6393ba7a0abcc9"
+          "522dc1f099567d07f47f37a32a84427d643a8cdcbfe5c0c97598a2bd2555d1aa8cb08e48590dbb3da7b08b10"
+          "56828838c5f61e6393ba7a0abcc9"
           "f66276fc6ece0f4e1768cddf8853bb2d551b" },
     };
     struct buf plain = { 0 }, aad = { 0 }, nonce = { 0 };

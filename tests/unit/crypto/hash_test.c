@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "crypto/hash.h"
@@ -29,9 +29,11 @@ static void published_digests_hold(void **state)
     hash_sha1(STR("abc"), out);
     assert_string_equal(hex_of(out, SHA1_BYTES), "a9993e364706816aba3e25717850c26c9cd0d89d");
     hash_sha256(STR("abc"), out);
-    assert_string_equal(hex_of(out, SHA256_BYTES), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    assert_string_equal(hex_of(out, SHA256_BYTES),
+                        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
     hash_sha256(str_of(NULL, 0), out);
-    assert_string_equal(hex_of(out, SHA256_BYTES), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
+    assert_string_equal(hex_of(out, SHA256_BYTES),
+                        "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     struct buf b = { 0 };
     buf_byte(&b, '>');
     hash_sha256_hex(STR("abc"), &b);
@@ -47,9 +49,11 @@ static void published_macs_hold(void **state)
     hmac_md5(STR("tanstaaftanstaaf"), STR("<1896.697170952@postoffice.reston.mci.net>"), out);
     assert_string_equal(hex_of(out, MD5_BYTES), "b913a602c7eda7a495b4e6e7334d3890");
     hmac_sha256(STR("key"), STR("The quick brown fox jumps over the lazy dog"), out);
-    assert_string_equal(hex_of(out, SHA256_BYTES), "f7bc83f430538424b13298e6aa6fb143ef4d59a14946175997479dbc2d1a3cd8");
+    assert_string_equal(hex_of(out, SHA256_BYTES),
+                        "f7bc83f430538424b13298e6aa6fb143ef4d59a14946175997479dbc2d1a3cd8");
     hmac_sha256(str_of(NULL, 0), str_of(NULL, 0), out);
-    assert_string_equal(hex_of(out, SHA256_BYTES), "b613679a0814d9ec772f95d778c35fc5ff1697c493715653c6c712144292c5ad");
+    assert_string_equal(hex_of(out, SHA256_BYTES),
+                        "b613679a0814d9ec772f95d778c35fc5ff1697c493715653c6c712144292c5ad");
 }
 
 static void xxh64_is_that_of_the_alert_hash(void **state)
@@ -58,8 +62,16 @@ static void xxh64_is_that_of_the_alert_hash(void **state)
     assert_true(hash_xxh64(STR("")) == 0xef46db3751d8e999ull);
     assert_true(hash_xxh64(str_of(NULL, 0)) == 0xef46db3751d8e999ull);
     assert_true(hash_xxh64(STR("a")) == 0xd24ec4f1a98c6e5bull);
-    assert_true(hash_xxh64(STR("A\xff" "4\xff" "a\xff" "1\xff" "a1\xff" "2\xff" "a_b\xff" "3\xff" "alertname\xff" "pfx\xff")) ==
-                0x75e3615155a134e0ull);
+    assert_true(hash_xxh64(STR("A\xff"
+                               "4\xff"
+                               "a\xff"
+                               "1\xff"
+                               "a1\xff"
+                               "2\xff"
+                               "a_b\xff"
+                               "3\xff"
+                               "alertname\xff"
+                               "pfx\xff")) == 0x75e3615155a134e0ull);
 }
 
 static void a_stream_agrees_with_one_shot_however_it_is_cut(void **state)
@@ -91,7 +103,8 @@ static void fnv1a_is_that_of_the_fingerprint(void **state)
     assert_true(fnv1a64_add(FNV1A64_START, STR("")) == 0xcbf29ce484222325ull);
     assert_true(fnv1a64_add(FNV1A64_START, STR("a")) == 0xaf63dc4c8601ec8cull);
     assert_true(fnv1a64_add(FNV1A64_START, STR("foobar")) == 0x85944171f73967e8ull);
-    assert_true(fnv1a64_add(fnv1a64_add(FNV1A64_START, STR("foo")), STR("bar")) == 0x85944171f73967e8ull);
+    assert_true(fnv1a64_add(fnv1a64_add(FNV1A64_START, STR("foo")), STR("bar")) ==
+                0x85944171f73967e8ull);
 }
 
 static void digests_in_pieces_are_those_of_the_whole(void **state)

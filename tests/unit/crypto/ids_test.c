@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "crypto/ids.h"
@@ -58,7 +58,8 @@ static void random_bytes_keep_their_order(void **state)
 static void a_uuid_has_four_forms_and_no_wrong_byte(void **state)
 {
     (void)state;
-    static const char *const forms[] = { "0123456789abcdefABCDEF0123456789", "01234567-89ab-cdef-ABCD-EF0123456789",
+    static const char *const forms[] = { "0123456789abcdefABCDEF0123456789",
+                                         "01234567-89ab-cdef-ABCD-EF0123456789",
                                          "{01234567-89ab-cdef-ABCD-EF0123456789}",
                                          "URN:uuid:01234567-89ab-cdef-ABCD-EF0123456789" };
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
@@ -68,7 +69,8 @@ static void a_uuid_has_four_forms_and_no_wrong_byte(void **state)
             char wrong[64];
             memcpy(wrong, form.p, form.n);
             wrong[at] = form.p[at] == '-' ? '0' : '-';
-            assert_int_equal(uuid_valid(str_of(wrong, form.n)), form.p[at] == '{' || form.p[at] == '}');
+            assert_int_equal(uuid_valid(str_of(wrong, form.n)),
+                             form.p[at] == '{' || form.p[at] == '}');
             assert_false(uuid_valid(str_sub(form, 0, at)));
         }
     }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "crypto/rsa.h"
 
@@ -29,7 +29,9 @@ static int setup(void **state)
     assert_int_equal(gnutls_x509_privkey_generate(key, GNUTLS_PK_RSA, 2048, 0), 0);
     assert_int_equal(gnutls_x509_privkey_export2(key, GNUTLS_X509_FMT_PEM, &d), 0);
     keep(&pkcs1, &d);
-    assert_int_equal(gnutls_x509_privkey_export2_pkcs8(key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN, &d), 0);
+    assert_int_equal(
+        gnutls_x509_privkey_export2_pkcs8(key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN, &d),
+        0);
     keep(&pkcs8, &d);
     assert_int_equal(gnutls_privkey_init(&private), 0);
     assert_int_equal(gnutls_pubkey_init(&public), 0);
@@ -38,7 +40,9 @@ static int setup(void **state)
     assert_int_equal(gnutls_pubkey_export2(public, GNUTLS_X509_FMT_PEM, &d), 0);
     keep(&public_pem, &d);
     assert_int_equal(gnutls_x509_privkey_init(&ec), 0);
-    assert_int_equal(gnutls_x509_privkey_generate(ec, GNUTLS_PK_EC, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0), 0);
+    assert_int_equal(gnutls_x509_privkey_generate(
+                         ec, GNUTLS_PK_EC, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0),
+                     0);
     assert_int_equal(gnutls_x509_privkey_export2(ec, GNUTLS_X509_FMT_PEM, &d), 0);
     keep(&ec_pem, &d);
     gnutls_x509_privkey_deinit(key);
@@ -65,7 +69,8 @@ static gnutls_datum_t datum_of(struct str s)
 
 static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct str signature)
 {
-    gnutls_datum_t pem = datum_of(buf_view(&public_pem)), data = datum_of(message), sig = datum_of(signature);
+    gnutls_datum_t pem = datum_of(buf_view(&public_pem)), data = datum_of(message),
+                   sig = datum_of(signature);
     gnutls_pubkey_t key;
     assert_int_equal(gnutls_pubkey_init(&key), 0);
     assert_int_equal(gnutls_pubkey_import(key, &pem, GNUTLS_X509_FMT_PEM), 0);
@@ -76,13 +81,17 @@ static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct 
 
 static void signatures_verify_with_the_public_key(void **state)
 {
-    static const gnutls_sign_algorithm_t schemes[] = { GNUTLS_SIGN_RSA_SHA256, GNUTLS_SIGN_RSA_SHA384, GNUTLS_SIGN_RSA_SHA512 };
+    static const gnutls_sign_algorithm_t schemes[] = { GNUTLS_SIGN_RSA_SHA256,
+                                                       GNUTLS_SIGN_RSA_SHA384,
+                                                       GNUTLS_SIGN_RSA_SHA512 };
     (void)state;
     for (int hash = RSA_SHA256; hash <= RSA_SHA512; hash++) {
         struct buf a = { 0 }, b = { 0 };
         struct err err;
-        assert_true(rsa_sign(buf_view(&pkcs1), (enum rsa_hash)hash, STR("header.payload"), &a, &err));
-        assert_true(rsa_sign(buf_view(&pkcs8), (enum rsa_hash)hash, STR("header.payload"), &b, &err));
+        assert_true(
+            rsa_sign(buf_view(&pkcs1), (enum rsa_hash)hash, STR("header.payload"), &a, &err));
+        assert_true(
+            rsa_sign(buf_view(&pkcs8), (enum rsa_hash)hash, STR("header.payload"), &b, &err));
         assert_int_equal(a.n, 256);
         assert_true(str_eq(buf_view(&a), buf_view(&b))); /* the scheme is deterministic */
         assert_true(verifies(schemes[hash], STR("header.payload"), buf_view(&a)));
@@ -98,8 +107,10 @@ static void other_keys_are_refused(void **state)
     (void)state;
     struct buf out = { 0 };
     struct err err;
-    const struct str bad[] = { STR(""), STR("no key"), buf_view(&public_pem), buf_view(&ec_pem),
-                               STR("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n") };
+    const struct str bad[] = {
+        STR(""), STR("no key"), buf_view(&public_pem), buf_view(&ec_pem),
+        STR("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
+    };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         err.code = ERR_NONE;
         assert_false(rsa_sign(bad[i], RSA_SHA256, STR("x"), &out, &err));

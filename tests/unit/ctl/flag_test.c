@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "ctl/flag.h"
 
@@ -15,26 +15,57 @@ struct values {
     int64_t limit;
 };
 static const struct flag flags[] = {
-    { .name = "config.file", .kind = FLAG_STR, .offset = offsetof(struct values, file), .fallback = "x.yml" },
+    { .name = "config.file",
+      .kind = FLAG_STR,
+      .offset = offsetof(struct values, file),
+      .fallback = "x.yml" },
     { .name = "peer", .kind = FLAG_STRS, .offset = offsetof(struct values, peers) },
-    { .name = "mode", .letter = 'm', .kind = FLAG_ENUM, .offset = offsetof(struct values, mode), .fallback = "a", .choices = "a,b" },
-    { .name = "verbose", .letter = 'v', .kind = FLAG_BOOL, .offset = offsetof(struct values, verbose), .fallback = "true" },
-    { .name = "wait", .kind = FLAG_GO_DURATION, .offset = offsetof(struct values, wait_ns), .fallback = "1m30s" },
+    { .name = "mode",
+      .letter = 'm',
+      .kind = FLAG_ENUM,
+      .offset = offsetof(struct values, mode),
+      .fallback = "a",
+      .choices = "a,b" },
+    { .name = "verbose",
+      .letter = 'v',
+      .kind = FLAG_BOOL,
+      .offset = offsetof(struct values, verbose),
+      .fallback = "true" },
+    { .name = "wait",
+      .kind = FLAG_GO_DURATION,
+      .offset = offsetof(struct values, wait_ns),
+      .fallback = "1m30s" },
     { .name = "size", .kind = FLAG_BYTES, .offset = offsetof(struct values, size_bytes) },
-    { .name = "level", .kind = FLAG_ENUM, .offset = offsetof(struct values, level), .choices = "info,warn", .choice = "log level", .any_case = true },
+    { .name = "level",
+      .kind = FLAG_ENUM,
+      .offset = offsetof(struct values, level),
+      .choices = "info,warn",
+      .choice = "log level",
+      .any_case = true },
     { .name = "limit", .kind = FLAG_I64, .offset = offsetof(struct values, limit) },
 };
-static const struct command_arg words[] = { { .name = "words", .repeated = true, .offset = offsetof(struct values, words) } };
+static const struct command_arg words[] = {
+    { .name = "words", .repeated = true, .offset = offsetof(struct values, words) }
+};
 static const struct flag query_flags[] = {
     { .name = "quiet", .letter = 'q', .kind = FLAG_BOOL, .offset = offsetof(struct values, quiet) },
 };
 static const struct command leaves[] = {
-    { .name = "query", .is_default = true, .flags = query_flags, .flags_count = 1, .args = words, .args_count = 1 },
+    { .name = "query",
+      .is_default = true,
+      .flags = query_flags,
+      .flags_count = 1,
+      .args = words,
+      .args_count = 1 },
     { .name = "add", .args = words, .args_count = 1 },
 };
-static const struct command groups[] = { { .name = "alert", .commands = leaves, .commands_count = 2 } };
+static const struct command groups[] = {
+    { .name = "alert", .commands = leaves, .commands_count = 2 }
+};
 static const struct command flat = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
-static const struct command tree = { .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = groups, .commands_count = 1 };
+static const struct command tree = {
+    .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = groups, .commands_count = 1
+};
 
 static struct arena arena;
 static struct values values;
@@ -57,7 +88,7 @@ static int teardown(void **state)
 
 static bool parse(const struct command *program, const char *first, ...)
 {
-    char *argv[16] = { (char *)(uintptr_t) "program" };
+    char *argv[16] = { (char *)(uintptr_t)"program" };
     int argc = 1;
     va_list ap;
     va_start(ap, first);
@@ -73,7 +104,8 @@ static bool parse(const struct command *program, const char *first, ...)
 static void values_come_with_equals_or_as_the_next_word(void **state)
 {
     (void)state;
-    assert_true(parse(&flat, "--config.file=a=b", "--peer", "p1", "--peer=p2", "--no-verbose", "--wait=2h", "-mb", NULL));
+    assert_true(parse(&flat, "--config.file=a=b", "--peer", "p1", "--peer=p2", "--no-verbose",
+                      "--wait=2h", "-mb", NULL));
     assert_true(str_eq(values.file, STR("a=b")));
     assert_int_equal(values.peers.n, 2);
     assert_false(values.verbose);

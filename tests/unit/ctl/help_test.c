@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "ctl/flag.h"
@@ -18,12 +18,29 @@ struct values {
 };
 #define AT(field) .offset = offsetof(struct values, field)
 static const struct flag flags[] = {
-    { .name = "output", .letter = 'o', .kind = FLAG_ENUM, AT(output), .fallback = "simple", .choices = "simple,json",
+    { .name = "output",
+      .letter = 'o',
+      .kind = FLAG_ENUM,
+      AT(output),
+      .fallback = "simple",
+      .choices = "simple,json",
       .help = "How it is printed" },
     FLAGS_HEADING("Storage"),
-    { .name = "old", .kind = FLAG_I64, AT(old), .fallback = "4", .inactive = true, .help = "Not needed" },
-    { .name = "a.rather.long.name.of.a.flag", .kind = FLAG_STR, AT(file), .fallback = "x y", .help = "Something" },
-    { .name = "sync", .kind = FLAG_BOOL, AT(sync), .fallback = "true",
+    { .name = "old",
+      .kind = FLAG_I64,
+      AT(old),
+      .fallback = "4",
+      .inactive = true,
+      .help = "Not needed" },
+    { .name = "a.rather.long.name.of.a.flag",
+      .kind = FLAG_STR,
+      AT(file),
+      .fallback = "x y",
+      .help = "Something" },
+    { .name = "sync",
+      .kind = FLAG_BOOL,
+      AT(sync),
+      .fallback = "true",
       .help = "Wait for the disk after each write, however long that takes" },
     FLAGS_HEADING("Only hidden flags"),
     { .name = "hidden", .kind = FLAG_BOOL, AT(secret), .hidden = true, .help = "Nobody sees this" },
@@ -35,19 +52,35 @@ static const struct flag render_flags[] = {
     { .name = "glob", .kind = FLAG_STRS, AT(globs), .required = true, .help = "Files" },
     { .name = "text", .kind = FLAG_STR, AT(text), .required = true, .help = "Text" },
 };
-static const struct command_arg words[] = { { .name = "words", .repeated = true, AT(words), .help = "What is meant" } };
-static const struct command_arg file_arg[] = { { .name = "file", .required = true, AT(file), .help = "Which file" } };
+static const struct command_arg words[] = {
+    { .name = "words", .repeated = true, AT(words), .help = "What is meant" }
+};
+static const struct command_arg file_arg[] = {
+    { .name = "file", .required = true, AT(file), .help = "Which file" }
+};
 static const struct command thing_commands[] = {
-    { .name = "show", .is_default = true, .flags = show_flags, .flags_count = 1, .args = words, .args_count = 1,
-      .help = "Show things.\n\nA long sentence that has to be broken somewhere, because no terminal is as wide as it is long. End.\n\n"
+    { .name = "show",
+      .is_default = true,
+      .flags = show_flags,
+      .flags_count = 1,
+      .args = words,
+      .args_count = 1,
+      .help = "Show things.\n\nA long sentence that has to be broken somewhere, because no "
+              "terminal is as wide as it is long. End.\n\n"
               "    thing show --quiet\n      indented more\n\n.dots and \\backslashes" },
-    { .name = "load", .args = file_arg, .args_count = 1, .help = "Load one.", .examples = "% thing load a\nls | xargs % thing load" },
+    { .name = "load",
+      .args = file_arg,
+      .args_count = 1,
+      .help = "Load one.",
+      .examples = "% thing load a\nls | xargs % thing load" },
 };
 static const struct command commands[] = {
     { .name = "thing", .help = "Things.", .commands = thing_commands, .commands_count = 2 },
     { .name = "render", .help = "Render.", .flags = render_flags, .flags_count = 2 },
 };
-static const struct command program = { .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = commands,
+static const struct command program = { .flags = flags,
+                                        .flags_count = ARRAY_LEN(flags),
+                                        .commands = commands,
                                         .commands_count = ARRAY_LEN(commands) };
 
 static struct arena arena;
@@ -72,14 +105,18 @@ static int teardown(void **state)
 }
 
 /* Groups without a default. */
-static const struct command strict_commands[] = { { .name = "load", .args = file_arg, .args_count = 1 } };
-static const struct command strict_groups[] = { { .name = "thing", .commands = strict_commands, .commands_count = 1 } };
+static const struct command strict_commands[] = {
+    { .name = "load", .args = file_arg, .args_count = 1 }
+};
+static const struct command strict_groups[] = {
+    { .name = "thing", .commands = strict_commands, .commands_count = 1 }
+};
 static const struct command strict = { .commands = strict_groups, .commands_count = 1 };
 
 static bool parse_by(const struct command *by, const char *words_text)
 {
     static char copy[256];
-    char *argv[16] = { (char *)(uintptr_t) "prog" };
+    char *argv[16] = { (char *)(uintptr_t)"prog" };
     int argc = 1;
     struct str rest = str_c(words_text), word;
     char *to = copy;
@@ -112,27 +149,27 @@ static void program_page_groups_flags_by_heading(void **state)
 {
     (void)state;
     assert_true(parse("--help"));
-    assert_string_equal(page(),
-                        "usage: prog [<flags>] <command>\n\n"
-                        "A program.\n\n"
-                        "It does things.\n\n"
-                        "Commands:\n"
-                        "  thing                     Things.\n"
-                        "  render                    Render.\n\n"
-                        "Global flags:\n"
-                        "  -o, --output=simple|json  How it is printed (default: simple)\n\n"
-                        "Storage:\n"
-                        "  --a.rather.long.name.of.a.flag=STRING\n"
-                        "                            Something (default: x y)\n"
-                        "  --[no-]sync               Wait for the disk after each write, however long\n"
-                        "                            that takes (default: true)\n\n"
-                        "Accepted for compatibility, without effect:\n"
-                        "  --old=N                   Not needed\n\n"
-                        "Help and version:\n"
-                        "  -h, --help                Print the help for the program or a command.\n"
-                        "  --help-long               Print the help for the program and all its commands.\n"
-                        "  --help-man                Print the complete help as a man page.\n"
-                        "  --version                 Print the version and build details.\n");
+    assert_string_equal(
+        page(), "usage: prog [<flags>] <command>\n\n"
+                "A program.\n\n"
+                "It does things.\n\n"
+                "Commands:\n"
+                "  thing                     Things.\n"
+                "  render                    Render.\n\n"
+                "Global flags:\n"
+                "  -o, --output=simple|json  How it is printed (default: simple)\n\n"
+                "Storage:\n"
+                "  --a.rather.long.name.of.a.flag=STRING\n"
+                "                            Something (default: x y)\n"
+                "  --[no-]sync               Wait for the disk after each write, however long\n"
+                "                            that takes (default: true)\n\n"
+                "Accepted for compatibility, without effect:\n"
+                "  --old=N                   Not needed\n\n"
+                "Help and version:\n"
+                "  -h, --help                Print the help for the program or a command.\n"
+                "  --help-long               Print the help for the program and all its commands.\n"
+                "  --help-man                Print the complete help as a man page.\n"
+                "  --version                 Print the version and build details.\n");
 }
 
 static void help_of_a_command_is_asked_for_in_three_ways(void **state)
@@ -149,14 +186,16 @@ static void help_of_a_command_is_asked_for_in_three_ways(void **state)
         assert_string_equal(text, first);
     }
     assert_non_null(strstr(first, "usage: prog thing [<flags>] [<command>]\n\nThings.\n"));
-    assert_non_null(strstr(first, "Commands:\n  show (default)            Show things.\n  load                      Load one.\n"));
+    assert_non_null(strstr(first, "Commands:\n  show (default)            Show things.\n  load     "
+                                  "                 Load one.\n"));
 }
 
 static void examples_show_program_name(void **state)
 {
     (void)state;
     assert_true(parse("help thing load"));
-    assert_non_null(strstr(page(), "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
+    assert_non_null(
+        strstr(page(), "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
 }
 
 static void heading_is_not_parsed_as_flag(void **state)
@@ -171,8 +210,10 @@ static void prose_is_wrapped_and_code_is_kept(void **state)
     (void)state;
     assert_true(parse("help thing show"));
     const char *text = page();
-    assert_non_null(strstr(text, "\n\nA long sentence that has to be broken somewhere, because no terminal is as wide\n"
-                                 "as it is long. End.\n\n"));
+    assert_non_null(strstr(
+        text,
+        "\n\nA long sentence that has to be broken somewhere, because no terminal is as wide\n"
+        "as it is long. End.\n\n"));
     assert_non_null(strstr(text, "\n    thing show --quiet\n      indented more\n\n.dots"));
     assert_non_null(strstr(text, "Arguments:\n  [<words>...]              What is meant\n"));
 }
@@ -184,7 +225,8 @@ static void no_line_of_prose_is_wider_than_a_terminal(void **state)
     struct str rest = str_c(page()), one;
     while (str_split(&rest, '\n', &one))
         assert_true(one.n <= 80);
-    assert_non_null(strstr(out.p, "\nusage: prog thing show [<flags>] [<words>...]\n\nShow things.\n"));
+    assert_non_null(
+        strstr(out.p, "\nusage: prog thing show [<flags>] [<words>...]\n\nShow things.\n"));
     assert_null(strstr(out.p, "hidden"));
 }
 
@@ -198,7 +240,8 @@ static void the_manual_page_escapes_what_roff_would_take(void **state)
     assert_non_null(strstr(text, "\n\\&.dots and \\ebackslashes\n"));
     assert_non_null(strstr(text, ".nf\n    thing show \\-\\-quiet\n.fi\n"));
     assert_non_null(strstr(text, "\\fB\\-q, \\-\\-quiet\\fR\n"));
-    assert_non_null(strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
+    assert_non_null(
+        strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
 }
 
 static void a_group_without_a_default_wants_a_subcommand(void **state)
@@ -246,10 +289,12 @@ static void completion_offers_what_may_stand_there(void **state)
     assert_string_equal(offered(2, "thing", "", NULL), "show\nload\n");
     assert_string_equal(offered(2, "-o", "", NULL), "simple\njson\n");
     assert_string_equal(offered(3, "thing", "--output", "j"), "simple\njson\n");
-    assert_string_equal(offered(3, "thing", "show", "-"),
-                        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
-    assert_string_equal(offered(2, "thing", "--", NULL),
-                        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
+    assert_string_equal(
+        offered(3, "thing", "show", "-"),
+        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
+    assert_string_equal(
+        offered(2, "thing", "--", NULL),
+        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
     assert_string_equal(offered(2, "render", "", NULL), "");
 }
 
@@ -257,13 +302,16 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(program_page_groups_flags_by_heading, setup, teardown),
-        cmocka_unit_test_setup_teardown(help_of_a_command_is_asked_for_in_three_ways, setup, teardown),
+        cmocka_unit_test_setup_teardown(help_of_a_command_is_asked_for_in_three_ways, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(examples_show_program_name, setup, teardown),
         cmocka_unit_test_setup_teardown(heading_is_not_parsed_as_flag, setup, teardown),
         cmocka_unit_test_setup_teardown(prose_is_wrapped_and_code_is_kept, setup, teardown),
         cmocka_unit_test_setup_teardown(no_line_of_prose_is_wider_than_a_terminal, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_manual_page_escapes_what_roff_would_take, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_group_without_a_default_wants_a_subcommand, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_manual_page_escapes_what_roff_would_take, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_group_without_a_default_wants_a_subcommand, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_flag_of_the_default_command_enters_it, setup, teardown),
         cmocka_unit_test_setup_teardown(completion_offers_what_may_stand_there, setup, teardown),
     };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "ctl/ctl.h"
 
@@ -62,7 +62,8 @@ static void an_empty_column_is_padding_only(void **state)
 static void a_line_break_in_a_cell_ends_the_columns(void **state)
 {
     (void)state;
-    static const char *const cells[] = { "Name", "Text", "State", "x", "one\ntwo", "s", "longer", "y", "s" };
+    static const char *const cells[] = { "Name", "Text",   "State", "x", "one\ntwo",
+                                         "s",    "longer", "y",     "s" };
     check(3, cells, 9,
           "Name    Text  State  \n"
           "x       one\n"
@@ -112,7 +113,12 @@ static void many_rows_keep_their_order(void **state)
 static void a_table_gives_way_from_its_end(void **state)
 {
     (void)state;
-    static const char *const cells[] = { "an-id-that-stays-whole", "some labels\tthat are long", "a\nsummary of some words", "x", "y", "z" };
+    static const char *const cells[] = { "an-id-that-stays-whole",
+                                         "some labels\tthat are long",
+                                         "a\nsummary of some words",
+                                         "x",
+                                         "y",
+                                         "z" };
     struct ctl_table t;
     ctl_table_init(&t, &arena, 3);
     for (size_t i = 0; i < 6; i++)
@@ -134,7 +140,8 @@ static void a_table_gives_way_from_its_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(columns_are_two_wider_than_their_widest_cell_the_last_too, setup, teardown),
+        cmocka_unit_test_setup_teardown(columns_are_two_wider_than_their_widest_cell_the_last_too,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(width_is_counted_in_runes, setup, teardown),
         cmocka_unit_test_setup_teardown(an_empty_column_is_padding_only, setup, teardown),
         cmocka_unit_test_setup_teardown(a_line_break_in_a_cell_ends_the_columns, setup, teardown),

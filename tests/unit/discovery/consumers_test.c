@@ -45,7 +45,8 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
     assert_ptr_equal(arg, &w);
     for (size_t i = 0; i < s->groups_count; i++) {
         const struct target_group *g = s->groups[i];
-        buf_printf(&b, "; %s %.*s%s", was_told(g) ? "same" : "new", STR_ARG(g->source), scenario_show(g->labels));
+        buf_printf(&b, "; %s %.*s%s", was_told(g) ? "same" : "new", STR_ARG(g->source),
+                   scenario_show(g->labels));
         for (size_t k = 0; k < g->targets_count; k++)
             buf_printf(&b, " %.*s", STR_ARG(labels_get(g->targets[k], STR("__address__"))));
     }
@@ -90,11 +91,12 @@ static void apply(void)
     assert_true(yaml_parse(doc, scenario_word(1).n ? scenario_word(1) : scenario_more(), &err));
     for (size_t i = 0; i < doc->root->n; i++) {
         struct discovery_configs *c = ARENA_NEW(a, struct discovery_configs);
-        if (!bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind, doc->root->pairs[i].value, c,
-                           &err))
+        if (!bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind,
+                           doc->root->pairs[i].value, c, &err))
             fail_msg("%s", err.text);
         discovery_configs_resolve(c, scenario_option("folder"), a);
-        consumers[i] = (struct discovery_consumer){ doc->root->pairs[i].key->text, c, retain, release, owner };
+        consumers[i] =
+            (struct discovery_consumer){ doc->root->pairs[i].key->text, c, retain, release, owner };
     }
     manager_apply(&w.m, w.now, consumers, doc->root->n);
     follow_providers();
@@ -106,7 +108,8 @@ static void hear(void)
 {
     struct provider *p = w.providers[scenario_word(1).p[0] - '0'];
     struct group_draft g;
-    group_draft_init(&g, scenario_arena(), arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
+    group_draft_init(&g, scenario_arena(),
+                     arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
     if (scenario_word(2).n)
         label_put(group_draft_target(&g), "__address__", scenario_word(2));
     mechanism_put_group(p->m, group_draft_finish(&g, &(struct err){ 0 }));
@@ -139,7 +142,8 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.now.ms = 1000;
     w.metrics = metric_registry_new();
-    manager_init(&w.m, &(struct mechanism_world){ .stats = discovery_stats_new(w.metrics) }, STR("scrape"), 300);
+    manager_init(&w.m, &(struct mechanism_world){ .stats = discovery_stats_new(w.metrics) },
+                 STR("scrape"), 300);
 }
 
 static void end(void)

@@ -24,7 +24,8 @@ static bool bind(struct fixture *f, const char *text)
     notices_init(&f->notices);
     struct binding b = { .arena = &f->arena, .notices = &f->notices };
     bool ok = yaml_parse(&f->doc, str_c(text), &f->err) &&
-              bind_document(&b, &discovery_configs_bind, f->doc.root, &f->c, &f->err) && discovery_configs_check(&f->c, &f->err);
+              bind_document(&b, &discovery_configs_bind, f->doc.root, &f->c, &f->err) &&
+              discovery_configs_check(&f->c, &f->err);
     if (ok)
         discovery_configs_resolve(&f->c, STR("/etc/x"), &f->arena);
     return ok;
@@ -74,29 +75,41 @@ static void null_sections_are_refused(void **state)
 static void each_mechanism_checks_as_upstream(void **state)
 {
     static const char *const cases[][2] = {
-        { "static_configs: [{targets: [a], x: 1}]", "field x not found in type struct { Targets []string" },
+        { "static_configs: [{targets: [a], x: 1}]",
+          "field x not found in type struct { Targets []string" },
         { "static_configs: [{targets: [a], labels: {'': x}}]", "\"\" is not a valid label name" },
-        { "file_sd_configs: [{}]", "file service discovery config must contain at least one path name" },
-        { "file_sd_configs: [{files: [a.txt]}]", "path name \"a.txt\" is not valid for file discovery" },
-        { "file_sd_configs: [{files: ['a*/b.yml']}]", "path name \"a*/b.yml\" is not valid for file discovery" },
+        { "file_sd_configs: [{}]",
+          "file service discovery config must contain at least one path name" },
+        { "file_sd_configs: [{files: [a.txt]}]",
+          "path name \"a.txt\" is not valid for file discovery" },
+        { "file_sd_configs: [{files: ['a*/b.yml']}]",
+          "path name \"a*/b.yml\" is not valid for file discovery" },
         { "http_sd_configs: [{url: 'ftp://x'}]", "URL scheme must be 'http' or 'https'" },
         { "http_sd_configs: [{url: 'http://'}]", "host is missing in URL" },
         { "dns_sd_configs: [{names: [a], type: A}]", "a port is required in DNS-SD configs" },
         { "dns_sd_configs: [{names: [a], type: TXT}]", "invalid DNS-SD records type TXT" },
-        { "kubernetes_sd_configs: [{}]", "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)" },
+        { "kubernetes_sd_configs: [{}]",
+          "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)" },
         { "kubernetes_sd_configs: [{role: x}]", "unknown Kubernetes SD role \"x\"" },
-        { "kubernetes_sd_configs: [{role: pod, basic_auth: {username: a}}]", "please provide the 'api_server' URL explicitly" },
-        { "kubernetes_sd_configs: [{role: pod, selectors: [{role: ingress}]}]", "pod role supports only pod, node selectors" },
-        { "kubernetes_sd_configs: [{role: pod, selectors: [{role: pod}, {role: pod}]}]", "duplicated selector role: pod" },
+        { "kubernetes_sd_configs: [{role: pod, basic_auth: {username: a}}]",
+          "please provide the 'api_server' URL explicitly" },
+        { "kubernetes_sd_configs: [{role: pod, selectors: [{role: ingress}]}]",
+          "pod role supports only pod, node selectors" },
+        { "kubernetes_sd_configs: [{role: pod, selectors: [{role: pod}, {role: pod}]}]",
+          "duplicated selector role: pod" },
         { "consul_sd_configs: [{token: a, authorization: {credentials: b}}]",
           "at most one of consul SD token, authorization, or oauth2" },
         { "consult_sd_configs: []", "field consult_sd_configs not found in type" },
-        { "dockerswarm_sd_configs: [{host: 'http://a', role: x}]", "invalid role x, expected tasks, services, or nodes" },
-        { "ec2_sd_configs: [{filters: [{name: a}]}]", "EC2 SD configuration filter values cannot be empty" },
+        { "dockerswarm_sd_configs: [{host: 'http://a', role: x}]",
+          "invalid role x, expected tasks, services, or nodes" },
+        { "ec2_sd_configs: [{filters: [{name: a}]}]",
+          "EC2 SD configuration filter values cannot be empty" },
         { "aws_sd_configs: [{}]", "unknown AWS SD role \"\"" },
-        { "openstack_sd_configs: [{role: instance}]", "openstack SD configuration requires a region" },
+        { "openstack_sd_configs: [{role: instance}]",
+          "openstack SD configuration requires a region" },
         { "triton_sd_configs: [{account: a}]", "triton SD configuration requires a dns_suffix" },
-        { "nerve_sd_configs: [{servers: [a], paths: [b]}]", "nerve SD config paths must begin with '/': b" },
+        { "nerve_sd_configs: [{servers: [a], paths: [b]}]",
+          "nerve SD config paths must begin with '/': b" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
@@ -106,11 +119,13 @@ static void each_mechanism_checks_as_upstream(void **state)
 static void names_of_files_are_relative_to_the_folder(void **state)
 {
     (void)state;
-    prints("file_sd_configs: [{files: ['a/*.json', /b.yml]}]\n"
-           "http_sd_configs: [{url: 'http://a', tls_config: {ca_file: ca}}]\n",
-           "file_sd_configs:\n- files:\n  - /etc/x/a/*.json\n  - /b.yml\n  refresh_interval: 5m\n"
-           "http_sd_configs:\n- tls_config:\n    ca_file: /etc/x/ca\n    insecure_skip_verify: false\n"
-           "  follow_redirects: true\n  enable_http2: true\n  refresh_interval: 1m\n  url: http://a\n");
+    prints(
+        "file_sd_configs: [{files: ['a/*.json', /b.yml]}]\n"
+        "http_sd_configs: [{url: 'http://a', tls_config: {ca_file: ca}}]\n",
+        "file_sd_configs:\n- files:\n  - /etc/x/a/*.json\n  - /b.yml\n  refresh_interval: 5m\n"
+        "http_sd_configs:\n- tls_config:\n    ca_file: /etc/x/ca\n    insecure_skip_verify: false\n"
+        "  follow_redirects: true\n  enable_http2: true\n  refresh_interval: 1m\n  url: "
+        "http://a\n");
 }
 
 /* No two rows share a place, and every row reads its own struct. */
@@ -118,8 +133,9 @@ static void rows_do_not_get_into_each_others_way(void **state)
 {
     struct fixture f;
     (void)state;
-    assert_true(bind(&f, "vultr_sd_configs: [{}, {}]\nlinode_sd_configs: [{}]\nconsul_sd_configs: [{}, {}, {}]\n"
-                         "static_configs: [{targets: [a:1, b:2], labels: {x: y}}]\n"));
+    assert_true(bind(
+        &f, "vultr_sd_configs: [{}, {}]\nlinode_sd_configs: [{}]\nconsul_sd_configs: [{}, {}, {}]\n"
+            "static_configs: [{targets: [a:1, b:2], labels: {x: y}}]\n"));
     size_t places = 0;
     for (size_t i = 0; i < DISCOVERY_KINDS_MAX; i++)
         places += f.c.kinds[i].n > 0;
@@ -132,7 +148,8 @@ static void rows_do_not_get_into_each_others_way(void **state)
         const struct bind *row = &discovery_configs_bind.fields[i];
         if (row->type == &static_config_bind)
             continue;
-        size_t place = (row->offset - offsetof(struct discovery_configs, kinds)) / sizeof(struct discovery_list);
+        size_t place = (row->offset - offsetof(struct discovery_configs, kinds)) /
+                       sizeof(struct discovery_list);
         assert_true(place < DISCOVERY_KINDS_MAX && !taken[place]);
         taken[place] = true;
     }
@@ -142,7 +159,9 @@ static void a_mechanism_that_is_not_built_says_so_with_its_line(void **state)
 {
     struct fixture f;
     (void)state;
-    assert_true(bind(&f, "static_configs: [{targets: [a:1]}]\nnerve_sd_configs: [{servers: [a], paths: [/b]}]\n"));
+    assert_true(bind(
+        &f,
+        "static_configs: [{targets: [a:1]}]\nnerve_sd_configs: [{servers: [a], paths: [/b]}]\n"));
     assert_int_equal(f.notices.n, 1);
     assert_int_equal(f.notices.v[0].line, 2);
     assert_int_equal(f.notices.v[0].kind, NOTICE_INACTIVE);
@@ -154,7 +173,8 @@ static void the_files_of_targets_are_listed(void **state)
 {
     struct fixture f;
     (void)state;
-    assert_true(bind(&f, "{vultr_sd_configs: [{}], file_sd_configs: [{files: [a.yml, '/*.yml']}, {files: [c.json]}]}"));
+    assert_true(bind(&f, "{vultr_sd_configs: [{}], file_sd_configs: [{files: [a.yml, '/*.yml']}, "
+                         "{files: [c.json]}]}"));
     struct str_list all = discovery_configs_lists(&f.c, &f.arena);
     assert_int_equal(all.n, 3);
     assert_true(str_eq(all.v[0], STR("/etc/x/a.yml")) && str_eq(all.v[1], STR("/*.yml")) &&
@@ -173,7 +193,8 @@ static void kinds_are_listed_by_their_short_names(void **state)
     (void)state;
     discovery_list_kinds(note_kind, &all);
     assert_true(str_starts(buf_view(&all), STR("aws azure ")));
-    assert_true(str_ends(buf_view(&all), STR(" scaleway no serverset stackit static triton uyuni vultr ")));
+    assert_true(
+        str_ends(buf_view(&all), STR(" scaleway no serverset stackit static triton uyuni vultr ")));
     buf_deinit(&all);
 }
 

@@ -48,7 +48,9 @@ static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .loop = loop_new("test"), .files = memfs_new() };
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    struct discovery_options o = { .loop = f->loop, .fs = memfs_fs(f->files), .purpose = "scrape", .updated = updated, .arg = f };
+    struct discovery_options o = {
+        .loop = f->loop, .fs = memfs_fs(f->files), .purpose = "scrape", .updated = updated, .arg = f
+    };
     f->d = discovery_new(&o);
 }
 
@@ -62,9 +64,11 @@ static void apply(struct fixture *f, const char *a, const char *b)
         struct binding binding = { .arena = &f->arena };
         struct err err = { 0 };
         struct yaml_doc *doc = &f->docs[f->docs_count++];
-        if (!yaml_parse(doc, str_c(texts[i]), &err) || !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
+        if (!yaml_parse(doc, str_c(texts[i]), &err) ||
+            !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
             fail_msg("%s", err.text);
-        consumers[n++] = (struct discovery_consumer){ i ? STR("b") : STR("a"), c, count_up, count_down, &f->retained };
+        consumers[n++] = (struct discovery_consumer){ i ? STR("b") : STR("a"), c, count_up,
+                                                      count_down, &f->retained };
     }
     discovery_apply(f->d, consumers, n);
 }
@@ -92,7 +96,8 @@ static void end(struct fixture *f)
 
 static void equal_configurations_run_once_and_survive_a_reload(void **state)
 {
-    static const char file[] = "{file_sd_configs: [{files: [/t/a.json]}], static_configs: [{targets: ['s:1']}]}";
+    static const char file[] =
+        "{file_sd_configs: [{files: [/t/a.json]}], static_configs: [{targets: ['s:1']}]}";
     struct fixture f;
     (void)state;
     begin(&f);
@@ -103,7 +108,7 @@ static void equal_configurations_run_once_and_survive_a_reload(void **state)
     assert_int_equal(target_set_targets(f.sets[0]), 2);
     assert_int_equal(target_set_targets(f.sets[1]), 1);
     assert_ptr_equal(f.sets[0]->groups[0], f.sets[1]->groups[0]); /* "/t/a.json:0" */
-    assert_int_equal(f.retained, 3); /* two consumers, one provider */
+    assert_int_equal(f.retained, 3);                              /* two consumers, one provider */
     const struct target_set *before = target_set_retain(f.sets[0]);
     apply(&f, file, NULL);
     wait_for(&f, 0, 2);

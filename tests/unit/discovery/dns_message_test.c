@@ -39,7 +39,8 @@ static void names_may_point_back(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     /* c.a.b, port 80, for the question's own name */
-    assert_true(parse(&a, STR(HEAD("\1") "\300\14\0\41\0\1\0\0\0\1\0\12\0\0\0\0\0\120\1c\300\14"), &r));
+    assert_true(
+        parse(&a, STR(HEAD("\1") "\300\14\0\41\0\1\0\0\0\1\0\12\0\0\0\0\0\120\1c\300\14"), &r));
     assert_int_equal(r.records_count, 1);
     assert_int_equal(r.records[0].port, 80);
     assert_true(str_eq(r.records[0].name, STR("c.a.b.")));
@@ -108,9 +109,11 @@ static void reads_as(struct str message, const char *want)
 static void records_are_read_as_far_as_they_are_known(void **state)
 {
     (void)state;
-    reads_as(STR(HEAD("\3") RECORD("\5", "\2") "xx" RECORD("\2", "\1") "\0" RECORD("\17", "\4") "\0\1\300\16"),
+    reads_as(STR(HEAD("\3") RECORD("\5", "\2") "xx" RECORD("\2", "\1") "\0" RECORD(
+                 "\17", "\4") "\0\1\300\16"),
              "0, .:0, b.:0");
-    reads_as(STR(HEAD("\1") RECORD("\2", "\12") "\10\37 !~\177.\\a\0"), "0, \\031\\ !~\\127\\.\\\\a.:0");
+    reads_as(STR(HEAD("\1") RECORD("\2", "\12") "\10\37 !~\177.\\a\0"),
+             "0, \\031\\ !~\\127\\.\\\\a.:0");
     reads_as(STR(HEAD("\2") RECORD("\2", "\4") "\1c\300\14"
                                                "\1d\300\41\0\41\0\1\0\0\0\1\0\10"
                                                "\0\0\0\0\1\2\300\41"),
@@ -145,7 +148,10 @@ static void names_are_bounded_both_ways(void **state)
     static const struct {
         size_t labels[4];
         bool fits;
-    } cases[] = { { { 63 }, true }, { { 64 }, false }, { { 63, 63, 63, 61 }, true }, { { 63, 63, 63, 62 }, false } };
+    } cases[] = { { { 63 }, true },
+                  { { 64 }, false },
+                  { { 63, 63, 63, 61 }, true },
+                  { { 63, 63, 63, 62 }, false } };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf name = { 0 }, question = { 0 }, message = { 0 };
@@ -158,7 +164,8 @@ static void names_are_bounded_both_ways(void **state)
             buf_fill(&message, 'a', cases[i].labels[k]);
         }
         buf_str(&message, STR("\0\0\1\0\1"));
-        assert_int_equal(dns_question_write(&question, 7, buf_view(&name), DNS_A, false, &err), cases[i].fits);
+        assert_int_equal(dns_question_write(&question, 7, buf_view(&name), DNS_A, false, &err),
+                         cases[i].fits);
         reads_as(buf_view(&message), cases[i].fits ? "0" : "dns: bad question");
         buf_deinit(&name);
         buf_deinit(&question);

@@ -26,7 +26,8 @@ static void labels_are_sorted_empty_ones_dropped_and_the_last_wins(void **state)
     const struct target_group *made = group_draft_finish(&g, &err);
     arena_deinit(&a); /* the group has its own memory */
     labels_write(&text, made->targets[0]);
-    assert_true(str_eq(buf_view(&text), STR("{__address__=\"[fd::1]:80\", b=\"last\", k_a_b__=\"v\", z=\"1\"}")));
+    assert_true(str_eq(buf_view(&text),
+                       STR("{__address__=\"[fd::1]:80\", b=\"last\", k_a_b__=\"v\", z=\"1\"}")));
     buf_deinit(&text);
     target_group_release(made);
 }

@@ -31,8 +31,9 @@ static void what_would_take_too_much_memory_is_not_parsed(void **state)
         struct err err = { 0 };
         buf_fill(&text, '{', n);
         assert_null(js_parse(buf_view(&text), &err));
-        assert_true(
-            str_starts(err_text(&err), n == most ? STR("invalid JSON") : STR("the JSON would take more than 512 MiB")));
+        assert_true(str_starts(err_text(&err), n == most
+                                                   ? STR("invalid JSON")
+                                                   : STR("the JSON would take more than 512 MiB")));
         buf_deinit(&text);
     }
 }

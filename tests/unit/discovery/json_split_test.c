@@ -35,14 +35,18 @@ static void splits(enum split_mode mode, const char *text, const char *values, c
 static void values_end_where_they_end(void **state)
 {
     (void)state;
-    splits(SPLIT_VALUES, "{\"a\":\"}\\\"{\"}\n{\"b\":[{},{}]} \n [1]", "<{\"a\":\"}\\\"{\"}><{\"b\":[{},{}]}><[1]>", NULL);
+    splits(SPLIT_VALUES, "{\"a\":\"}\\\"{\"}\n{\"b\":[{},{}]} \n [1]",
+           "<{\"a\":\"}\\\"{\"}><{\"b\":[{},{}]}><[1]>", NULL);
 }
 
 static void only_items_are_cut_out_of_a_list(void **state)
 {
     (void)state;
-    splits(SPLIT_ITEMS, "{\"kind\":\"items\",\"x\":[1,{}],\"items\": [{\"a\":[1]}, {\"items\":[2]}],\"metadata\":{\"continue\":\"c\"}}",
-           "<{\"a\":[1]}><{\"items\":[2]}>", "{\"kind\":\"items\",\"x\":[1,{}],\"items\": [],\"metadata\":{\"continue\":\"c\"}}");
+    splits(SPLIT_ITEMS,
+           "{\"kind\":\"items\",\"x\":[1,{}],\"items\": [{\"a\":[1]}, "
+           "{\"items\":[2]}],\"metadata\":{\"continue\":\"c\"}}",
+           "<{\"a\":[1]}><{\"items\":[2]}>",
+           "{\"kind\":\"items\",\"x\":[1,{}],\"items\": [],\"metadata\":{\"continue\":\"c\"}}");
     splits(SPLIT_ITEMS, "{\"items\":[],\"a\":1}", "", "{\"items\":[],\"a\":1}");
     splits(SPLIT_ITEMS, "{\"items\":null}", "", "{\"items\":null}");
 }
@@ -63,8 +67,8 @@ static void who_takes_may_end_it(void **state)
 static void items_are_the_array_of_that_key_at_the_top(void **state)
 {
     (void)state;
-    splits(SPLIT_ITEMS, "{\"items\" :\n[[1],{\"a\":\"\\\\\"}] ,\"b\":[{}]}", "<[1]><{\"a\":\"\\\\\"}>",
-           "{\"items\" :\n[] ,\"b\":[{}]}");
+    splits(SPLIT_ITEMS, "{\"items\" :\n[[1],{\"a\":\"\\\\\"}] ,\"b\":[{}]}",
+           "<[1]><{\"a\":\"\\\\\"}>", "{\"items\" :\n[] ,\"b\":[{}]}");
     splits(SPLIT_ITEMS, "{\"a\":{\"items\":[{}]},\"items\":{\"b\":{}}}", "",
            "{\"a\":{\"items\":[{}]},\"items\":{\"b\":{}}}");
     splits(SPLIT_ITEMS, "[\"items\",[{}]]", "", "[\"items\",[{}]]");

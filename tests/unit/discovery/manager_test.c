@@ -28,7 +28,9 @@ static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .files = memfs_new(), .now = { 1000 }, .targets = -1 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    struct mechanism_world world = { .fs = memfs_fs(f->files), .stats = discovery_stats_new(NULL), .seed = 1 };
+    struct mechanism_world world = { .fs = memfs_fs(f->files),
+                                     .stats = discovery_stats_new(NULL),
+                                     .seed = 1 };
     manager_init(&f->m, &world, STR("scrape"), SETTLE_MS);
 }
 
@@ -64,7 +66,8 @@ static void apply(struct fixture *f, const char *config)
     struct binding binding = { .arena = &f->arena };
     struct err err = { 0 };
     struct yaml_doc *doc = &f->docs[f->docs_count++];
-    if (!yaml_parse(doc, str_c(config), &err) || !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
+    if (!yaml_parse(doc, str_c(config), &err) ||
+        !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
         fail_msg("%s", err.text);
     const struct discovery_consumer job = { .name = STR("job"), .configs = c };
     manager_apply(&f->m, f->now, &job, 1);

@@ -32,11 +32,14 @@ static inline void hand_begin(struct hand *h, const struct discovery_kind *kind,
     arena_init(&h->arena, ARENA_NO_LIMIT);
     struct binding b = { .arena = &h->arena };
     struct kind_config *c = arena_alloc(&h->arena, kind->bind.size);
-    if (!yaml_parse(&h->doc, str_c(config), &err) || !bind_document(&b, &kind->bind, h->doc.root, c, &err))
+    if (!yaml_parse(&h->doc, str_c(config), &err) ||
+        !bind_document(&b, &kind->bind, h->doc.root, c, &err))
         fail_msg("%s: %s", config, err.text);
     if (kind->resolve)
         kind->resolve(c, STR("/"), &h->arena);
-    h->world = (struct mechanism_world){ .fs = memfs_fs(h->files), .stats = discovery_stats_new(NULL), .seed = 1 };
+    h->world = (struct mechanism_world){ .fs = memfs_fs(h->files),
+                                         .stats = discovery_stats_new(NULL),
+                                         .seed = 1 };
     h->m = mechanism_new(kind, c, &h->world, STR("job"));
 }
 
@@ -87,7 +90,8 @@ static inline struct ask *hand_take(struct hand *h, const char *part)
     return a;
 }
 
-static inline void hand_answer(struct hand *h, struct ask *a, int status, const char *header, const char *value, struct str body)
+static inline void hand_answer(struct hand *h, struct ask *a, int status, const char *header,
+                               const char *value, struct str body)
 {
     struct http_header *headers = arena_alloc_array(&a->arena, 2, sizeof *headers);
     headers[0] = (struct http_header){ str_c(header), str_c(value) };

@@ -19,8 +19,8 @@
 #define DNS_HEADER 12
 
 struct reply {
-    struct str to; /* a part of the request */
-    int status; /* 0: none came, the body says why */
+    struct str to;     /* a part of the request */
+    int status;        /* 0: none came, the body says why */
     struct str header; /* "Name:value" */
     struct str body;
 };
@@ -40,7 +40,8 @@ struct run { /* a mechanism and its edge */
 
 static struct {
     struct memfs *files;
-    bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st, struct err *err); /* theirs, which knows no time */
+    bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st,
+                 struct err *err); /* theirs, which knows no time */
     struct metric_registry *metrics;
     struct mechanism_world world;
     const char *environ[LIST_MAX];
@@ -67,7 +68,9 @@ static struct str given(size_t i)
 static json_t *to_json(const struct yaml_node *n, int64_t number)
 {
     const struct yaml_node *times = yaml_get(n, STR("repeat"));
-    json_t *all = n->kind == YAML_SEQUENCE || times ? json_array() : n->kind == YAML_MAPPING ? json_object() : NULL;
+    json_t *all = n->kind == YAML_SEQUENCE || times ? json_array()
+                  : n->kind == YAML_MAPPING         ? json_object()
+                                                    : NULL;
     for (int64_t i = 1; times && i <= times->i; i++)
         json_array_append_new(all, to_json(yaml_get(n, STR("of")), i));
     for (size_t i = 0; !times && i < n->n; i++)
@@ -107,21 +110,23 @@ static void write_xml(struct buf *b, const char *name, json_t *value)
     if (json_is_array(value))
         return;
     buf_printf(b, "<%s>%.*s", name, STR_ARG(js_scalar(scenario_arena(), value)));
-    json_object_foreach(value, key, inner) write_xml(b, key, inner);
+    json_object_foreach (value, key, inner)
+        write_xml(b, key, inner);
     buf_printf(b, "</%.*s>", (int)strcspn(name, " "), name);
 }
 
 static void write_xml_rpc(struct buf *b, json_t *value)
 {
-    const char *key, *type = json_is_array(value) ? "array" : json_is_object(value) ? "struct" : "string";
+    const char *key, *type = json_is_array(value)    ? "array"
+                             : json_is_object(value) ? "struct"
+                                                     : "string";
     json_t *inner;
     buf_printf(b, "<value><%s>%.*s", type, STR_ARG(js_scalar(scenario_arena(), value)));
     buf_c(b, json_array_size(value) ? "<data>" : "");
     for (size_t i = 0; i < json_array_size(value); i++)
         write_xml_rpc(b, json_array_get(value, i));
     buf_c(b, json_array_size(value) ? "</data>" : "");
-    json_object_foreach(value, key, inner)
-    {
+    json_object_foreach (value, key, inner) {
         buf_printf(b, "<member><name>%s</name>", key);
         write_xml_rpc(b, inner);
         buf_c(b, "</member>");
@@ -155,9 +160,10 @@ static json_t *read_object(struct str text)
     assert_true(str_split(&text, ' ', &version) && str_split(&version, '@', &name));
     size_t slash = str_find_byte(name, '/');
     json_t *object = read_value(text);
-    json_t *meta = json_pack("{s:{s:s%,s:s%,s:s%}}", "metadata", "namespace", name.p, slash == STR_NPOS ? 0 : slash,
-                             "name", name.p + (slash + 1), name.n - (slash + 1), "resourceVersion",
-                             version.n ? version.p : "1", version.n ? version.n : 1);
+    json_t *meta =
+        json_pack("{s:{s:s%,s:s%,s:s%}}", "metadata", "namespace", name.p,
+                  slash == STR_NPOS ? 0 : slash, "name", name.p + (slash + 1), name.n - (slash + 1),
+                  "resourceVersion", version.n ? version.p : "1", version.n ? version.n : 1);
     json_object_update_recursive(object, meta);
     json_decref(meta);
     return object;
@@ -168,8 +174,10 @@ static json_t *read_object(struct str text)
 static void write_client(struct buf *b, const struct http_client_config *c)
 {
     const struct http_tls_config *tls = &c->tls_config;
-    const struct http_authorization *token = c->authorization ? c->authorization : &(struct http_authorization){ 0 };
-    const struct http_basic_auth *basic = c->basic_auth ? c->basic_auth : &(struct http_basic_auth){ 0 };
+    const struct http_authorization *token =
+        c->authorization ? c->authorization : &(struct http_authorization){ 0 };
+    const struct http_basic_auth *basic =
+        c->basic_auth ? c->basic_auth : &(struct http_basic_auth){ 0 };
     const struct label texts[] = {
         { STR("type"), token->type },         { STR("token"), token->credentials },
         { STR("user"), basic->username },     { STR("token_file"), token->credentials_file },
@@ -193,7 +201,8 @@ static void write_question(struct buf *b, struct str message)
     buf_byte(b, ' ');
     for (; message.p[at]; at += (size_t)message.p[at] + 1)
         buf_printf(b, "%.*s.", message.p[at], message.p + at + 1);
-    buf_printf(b, " type %d%s, id %d", message.p[at + 2], message.p[DNS_HEADER - 1] ? " with EDNS" : "",
+    buf_printf(b, " type %d%s, id %d", message.p[at + 2],
+               message.p[DNS_HEADER - 1] ? " with EDNS" : "",
                (uint8_t)message.p[0] << 8 | (uint8_t)message.p[1]);
 }
 
@@ -206,7 +215,9 @@ static struct str show_span(int64_t ms)
 
 static struct str show_ask(const struct ask *a)
 {
-    static const char *const kinds[] = { [ASK_UDP] = "UDP", [ASK_TCP] = "TCP", [ASK_FOLDER] = "watch" };
+    static const char *const kinds[] = {
+        [ASK_UDP] = "UDP", [ASK_TCP] = "TCP", [ASK_FOLDER] = "watch"
+    };
     struct buf b = { 0 };
     buf_printf(&b, "%s %.*s", a->kind == ASK_HTTP ? a->method.p : kinds[a->kind], STR_ARG(a->url));
     if (a->kind == ASK_UDP || a->kind == ASK_TCP)
@@ -230,7 +241,8 @@ static struct str show_labels(struct labels ls)
         struct str name = ls.v[i].name, rest = str_from(name, strlen("__meta_"));
         size_t end = str_starts(name, STR("__meta_")) ? str_find_byte(rest, '_') : STR_NPOS;
         buf_printf(&b, "%s%s%.*s=%.*s", i ? ", " : "", end == STR_NPOS ? "" : "~",
-                   STR_ARG(end == STR_NPOS ? name : str_from(rest, end + 1)), STR_ARG(ls.v[i].value));
+                   STR_ARG(end == STR_NPOS ? name : str_from(rest, end + 1)),
+                   STR_ARG(ls.v[i].value));
     }
     return kept(&b);
 }
@@ -363,10 +375,12 @@ static void deliver(struct run *r, struct ask *a, struct reply reply)
 {
     struct http_header *headers = arena_alloc_array(&a->arena, 2, sizeof *headers);
     size_t colon = str_find_byte(reply.header, ':');
-    headers[0] = (struct http_header){ str_sub(reply.header, 0, colon), str_from(reply.header, colon + 1) };
+    headers[0] =
+        (struct http_header){ str_sub(reply.header, 0, colon), str_from(reply.header, colon + 1) };
     headers[1] = (struct http_header){ STR("Content-Type"), STR("application/json") };
-    a->answer =
-        (struct answer){ .arrived = reply.status, .status = reply.status, .headers = headers, .headers_count = 2 };
+    a->answer = (struct answer){
+        .arrived = reply.status, .status = reply.status, .headers = headers, .headers_count = 2
+    };
     if (!reply.status)
         err_set(&a->answer.err, ERR_IO, "%.*s", STR_ARG(reply.body));
     else if (!a->streamed)
@@ -387,7 +401,8 @@ static bool configure(struct str kind, struct str text, struct err *err)
     stop(&w.run);
     yaml_doc_deinit(&w.doc);
     if (!yaml_parse(&w.doc, arena_printf(a, "%s_sd_configs: [%s]", kind.p, text.p), err) ||
-        !bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind, w.doc.root, c, err))
+        !bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind, w.doc.root, c,
+                       err))
         return false;
     discovery_configs_resolve(c, STR("/etc"), a);
     w.found = (struct discovery_walk){ 0 };
@@ -412,15 +427,15 @@ static void needs(void)
     json_t *all = read_value(given(2)), *value;
     const char *key;
     check();
-    json_object_foreach(all, key, value)
-    {
+    json_object_foreach (all, key, value) {
         json_t *less = json_copy(all);
         json_object_set_new(less, key, json_null());
         scenario_say("no %s: %s", key, verdict(scenario_word(1), encoded(less)));
     }
     json_object_update_new(all, read_value(STR("{bearer_token: a, bearer_token_file: b}")));
     const char *of_http = verdict(scenario_word(1), encoded(all));
-    scenario_say("two tokens: %s", strstr(of_http, "not found in type") ? "there is no http block" : of_http);
+    scenario_say("two tokens: %s",
+                 strstr(of_http, "not found in type") ? "there is no http block" : of_http);
 }
 
 /* ---- Events ---- */
@@ -438,7 +453,8 @@ static void start(void)
 
 static void send(struct str body)
 {
-    struct reply r = { scenario_word(1), (int)scenario_number("status", 200), scenario_option("header"), body };
+    struct reply r = { scenario_word(1), (int)scenario_number("status", 200),
+                       scenario_option("header"), body };
     w.replies[w.replies_count++] = r;
     w.run.quiet = scenario_has("quiet");
     deliver(&w.run, asked(r.to), r);
@@ -458,8 +474,10 @@ static void spoil(void)
         struct run r;
         struct ask *a;
         launch(&r, true);
-        for (size_t i = 0; i < w.replies_count && (a = find_ask(&r, w.replies[i].to)) != NULL; i++) {
-            const struct reply no = { .status = (int)scenario_number("status", 500), .body = STR("no") };
+        for (size_t i = 0; i < w.replies_count && (a = find_ask(&r, w.replies[i].to)) != NULL;
+             i++) {
+            const struct reply no = { .status = (int)scenario_number("status", 500),
+                                      .body = STR("no") };
             deliver(&r, a, i == bad ? no : w.replies[i]);
         }
         if (r.has_heard || r.open_count)
@@ -502,7 +520,8 @@ static void piece(void)
 /* event PART TYPE OBJECT: in a watch of Kubernetes */
 static void event(void)
 {
-    stream(encoded(json_pack("{s:s,s:o}", "type", scenario_word(2).p, "object", read_object(given(3)))));
+    stream(encoded(
+        json_pack("{s:s,s:o}", "type", scenario_word(2).p, "object", read_object(given(3)))));
 }
 
 /* list PART [--continue=TOKEN]: an object of Kubernetes a line; lines that are indented go on */
@@ -516,7 +535,8 @@ static void list(void)
         json_array_append_new(items, read_object(str_trim(str_sub(rest, 0, n))));
         rest = str_from(rest, n);
     }
-    send(encoded(json_pack("{s:o,s:{s:s,s:s*}}", "items", items, "metadata", "resourceVersion", "5", "continue",
+    send(encoded(json_pack("{s:o,s:{s:s,s:s*}}", "items", items, "metadata", "resourceVersion", "5",
+                           "continue",
                            scenario_has("continue") ? scenario_option("continue").p : NULL)));
 }
 
@@ -536,7 +556,9 @@ static void resolve(void)
         struct buf data = { 0 };
         struct ip ip;
         char type = question.p[end - 3];
-        buf_str(&data, type == DNS_SRV ? STR("\0\1\0\2\x23\x8c") : type == DNS_MX ? STR("\0\1") : STR_EMPTY);
+        buf_str(&data, type == DNS_SRV  ? STR("\0\1\0\2\x23\x8c")
+                       : type == DNS_MX ? STR("\0\1")
+                                        : STR_EMPTY);
         if (ip_parse(record, &ip))
             buf_append(&data, ip.b, ip.n);
         else
@@ -596,7 +618,8 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.files = memfs_new();
     w.metrics = metric_registry_new();
-    w.world = (struct mechanism_world){ memfs_fs(w.files), w.environ, STR("here"), discovery_stats_new(w.metrics), 1 };
+    w.world = (struct mechanism_world){ memfs_fs(w.files), w.environ, STR("here"),
+                                        discovery_stats_new(w.metrics), 1 };
     w.stat = w.world.fs->stat;
     w.world.fs->stat = stat_with_time;
 }

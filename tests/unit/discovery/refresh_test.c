@@ -6,12 +6,14 @@ struct config {
     struct kind_config common;
 };
 static const struct bind fields[] = { KIND_REFRESH(struct config, "1m") };
-static struct discovery_kind kind = { KIND_BIND("test", struct config, fields, "test", NULL), .name = "test" };
+static struct discovery_kind kind = { KIND_BIND("test", struct config, fields, "test", NULL),
+                                      .name = "test" };
 
 static size_t asks_wanted;
 static struct err seen;
 
-static void begin(struct hand *h, enum refresh_next (*step)(struct refresh *r, struct err *err), size_t asks)
+static void begin(struct hand *h, enum refresh_next (*step)(struct refresh *r, struct err *err),
+                  size_t asks)
 {
     kind.refresh = step;
     asks_wanted = asks;
@@ -61,7 +63,8 @@ static void a_look_that_needs_too_many_requests_fails(void **state)
         begin(&h, ask_many, REFRESH_ASKS_MAX + more);
         const struct str labels[] = { STR("job"), STR("test") };
         assert_int_equal(count(h.m->asks), more ? 0 : 16);
-        assert_int_equal(counter_get(metric_vec_counter(h.world.stats->refresh_failures, labels)), more);
+        assert_int_equal(counter_get(metric_vec_counter(h.world.stats->refresh_failures, labels)),
+                         more);
         hand_end(&h);
     }
 }
@@ -98,7 +101,8 @@ static enum refresh_next keep_many(struct refresh *r, struct err *err)
     refresh_keep(r, STR("0"), STR("second"));
     assert_true(str_eq(refresh_kept(r, STR("0")), STR("second")));
     for (size_t i = 1; i <= REFRESH_KEPT_MAX; i++)
-        assert_int_equal(refresh_kept(r, arena_printf(r->arena, "%zu", i)).n, i == REFRESH_KEPT_MAX - 1 ? 0 : 5);
+        assert_int_equal(refresh_kept(r, arena_printf(r->arena, "%zu", i)).n,
+                         i == REFRESH_KEPT_MAX - 1 ? 0 : 5);
     return REFRESH_DONE;
 }
 

@@ -9,18 +9,22 @@
 
 static void both_forms_say_the_same(void **state)
 {
-    const char json[] = "[{\"targets\": [\"a:1\", \"b\"], \"labels\": {\"x\": \"y\"}}, {\"targets\": []}]";
+    const char json[] =
+        "[{\"targets\": [\"a:1\", \"b\"], \"labels\": {\"x\": \"y\"}}, {\"targets\": []}]";
     const char yaml[] = "- targets: ['a:1', b]\n  labels: {x: y}\n- targets: []\n";
     struct arena a;
     struct target_list from_json, from_yaml;
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(target_list_read_json(&a, str_c(json), &from_json, &err) && target_list_read_yaml(&a, str_c(yaml), &from_yaml, &err));
+    assert_true(target_list_read_json(&a, str_c(json), &from_json, &err) &&
+                target_list_read_yaml(&a, str_c(yaml), &from_yaml, &err));
     assert_int_equal(from_json.n, 2);
     assert_int_equal(from_yaml.n, 2);
-    const struct target_group *one = target_list_group(&a, &from_json, 0, "__meta_url", STR("u"), &err);
-    const struct target_group *other = target_list_group(&a, &from_yaml, 0, "__meta_url", STR("u"), &err);
+    const struct target_group *one =
+        target_list_group(&a, &from_json, 0, "__meta_url", STR("u"), &err);
+    const struct target_group *other =
+        target_list_group(&a, &from_yaml, 0, "__meta_url", STR("u"), &err);
     assert_true(target_group_eq(one, other));
     assert_true(str_eq(one->source, STR("u:0")) && one->targets_count == 2 && one->labels.n == 2);
     target_group_release(one);
@@ -30,7 +34,12 @@ static void both_forms_say_the_same(void **state)
 
 static void one_bad_item_refuses_the_list(void **state)
 {
-    static const char *const bad[] = { "[null]", "[{\"targets\": [\"a\"], \"port\": 1}]", "[{\"targets\": [1]}]", "{}", "[{\"targets\": [\"a\"]}", "[{\"labels\": {\"a\": 1}}]" };
+    static const char *const bad[] = { "[null]",
+                                       "[{\"targets\": [\"a\"], \"port\": 1}]",
+                                       "[{\"targets\": [1]}]",
+                                       "{}",
+                                       "[{\"targets\": [\"a\"]}",
+                                       "[{\"labels\": {\"a\": 1}}]" };
     struct arena a;
     struct target_list l;
     (void)state;

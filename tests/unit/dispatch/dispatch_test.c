@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "dispatch/dispatch_int.h"
@@ -14,10 +14,12 @@
 #include <stdio.h>
 
 static const int64_t HOUR_MS = 3600 * 1000;
-static const char *const BASIC = "route: {receiver: r, group_by: [alertname], group_wait: 10s, group_interval: 30s, "
-                                 "repeat_interval: 1h}\n"
-                                 "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n";
-static const struct claim_member PAIR[] = { { STR_INIT("a"), true, false }, { STR_INIT("b"), false, false } };
+static const char *const BASIC =
+    "route: {receiver: r, group_by: [alertname], group_wait: 10s, group_interval: 30s, "
+    "repeat_interval: 1h}\n"
+    "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n";
+static const struct claim_member PAIR[] = { { STR_INIT("a"), true, false },
+                                            { STR_INIT("b"), false, false } };
 
 static void begin(struct alert_world *w)
 {
@@ -25,7 +27,8 @@ static void begin(struct alert_world *w)
     alert_world_configure(w, BASIC);
 }
 
-static void expect_sent(const struct alert_world *w, size_t i, int64_t at_ms, const char *alerts, enum notify_reason why)
+static void expect_sent(const struct alert_world *w, size_t i, int64_t at_ms, const char *alerts,
+                        enum notify_reason why)
 {
     assert_true(i < w->sent_count);
     assert_int_equal(w->sent[i].at_ms, at_ms);
@@ -154,7 +157,8 @@ static void alert_that_fires_again_during_the_flush_stays(void **state)
     alert_world_run(&w, 10000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
     alert_world_run(&w, 20000);
-    expect_sent(&w, 2, 70000, "a", NOTIFY_REASON_FIRST); /* group_interval, not group_wait: the group lives */
+    expect_sent(&w, 2, 70000, "a",
+                NOTIFY_REASON_FIRST); /* group_interval, not group_wait: the group lives */
     alert_world_deinit(&w);
 }
 
@@ -181,8 +185,9 @@ static void tick_and_interval_decide_about_repeats(void **state)
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 20s}\n"
-                              "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_world_configure(
+        &w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 20s}\n"
+            "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 61000);
     /* The entry is 2 ms younger than its tick, so that each repeat slips by one interval. */
@@ -197,12 +202,13 @@ static void alert_goes_to_every_route_that_it_matches(void **state)
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route:\n  receiver: r0\n  group_wait: 0s\n  routes:\n"
-                              "  - {receiver: r1, matchers: ['t=\"1\"'], continue: true}\n"
-                              "  - {receiver: r2, matchers: ['t=~\"1|2\"'], group_by: ['...']}\n"
-                              "receivers:\n- {name: r0, webhook_configs: [{url: 'http://x/'}]}\n"
-                              "- {name: r1, webhook_configs: [{url: 'http://x/'}, {url: 'http://y/'}]}\n"
-                              "- {name: r2, webhook_configs: [{url: 'http://x/'}]}\n");
+    alert_world_configure(
+        &w, "route:\n  receiver: r0\n  group_wait: 0s\n  routes:\n"
+            "  - {receiver: r1, matchers: ['t=\"1\"'], continue: true}\n"
+            "  - {receiver: r2, matchers: ['t=~\"1|2\"'], group_by: ['...']}\n"
+            "receivers:\n- {name: r0, webhook_configs: [{url: 'http://x/'}]}\n"
+            "- {name: r1, webhook_configs: [{url: 'http://x/'}, {url: 'http://y/'}]}\n"
+            "- {name: r2, webhook_configs: [{url: 'http://x/'}]}\n");
     alert_world_post(&w, "alertname=A,t=1", HOUR_MS);
     alert_world_post(&w, "alertname=B,t=3", HOUR_MS);
     alert_world_run(&w, 100);
@@ -222,8 +228,10 @@ static void unchanged_resends_allocate_nothing(void **state)
     struct dispatch_alert v[100];
     for (size_t i = 0; i < 100; i++) {
         (void)snprintf(labels[i], sizeof labels[i], "alertname=A%zu,n=a", i % 10);
-        spec[i] = (struct alert_spec){ .labels = alert_world_labels(&w, labels[i]), .generator_url = STR_EMPTY,
-                                       .starts_at = alert_world_wall(&w), .ends_at = alert_world_at(&w, HOUR_MS),
+        spec[i] = (struct alert_spec){ .labels = alert_world_labels(&w, labels[i]),
+                                       .generator_url = STR_EMPTY,
+                                       .starts_at = alert_world_wall(&w),
+                                       .ends_at = alert_world_at(&w, HOUR_MS),
                                        .updated_at = alert_world_wall(&w) };
         v[i] = (struct dispatch_alert){ .spec = &spec[i] };
     }
@@ -267,11 +275,15 @@ static void what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end(
     alert_world_configure(&w, BASIC);
     alert_world_post(&w, "alertname=A,n=a", 60000);
     for (int settled = 0; settled < 2; settled++) {
-        const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"), .starts_at = alert_world_at(&w, 0),
-                                         .ends_at = alert_world_at(&w, HOUR_MS), .updated_at = alert_world_wall(&w), .pending = true };
+        const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"),
+                                         .starts_at = alert_world_at(&w, 0),
+                                         .ends_at = alert_world_at(&w, HOUR_MS),
+                                         .updated_at = alert_world_wall(&w),
+                                         .pending = true };
         struct dispatch_alert a = { .spec = &spec };
         alert_world_peers(&w, NULL, settled);
-        alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        alert_world_step(&w, &(struct dispatch_event){
+                                 .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, settled ? ALERT_RESENT : ALERT_OLDER);
     }
     alert_world_deinit(&w);
@@ -287,10 +299,14 @@ static void but_its_end_counts_at_once(void **state)
     alert_world_post(&w, "alertname=A,n=a", 60000);
     alert_world_peers(&w, NULL, false);
     alert_world_run(&w, 1000);
-    const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"), .starts_at = alert_world_at(&w, 0),
-                                     .ends_at = alert_world_wall(&w), .updated_at = alert_world_wall(&w), .pending = true };
+    const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"),
+                                     .starts_at = alert_world_at(&w, 0),
+                                     .ends_at = alert_world_wall(&w),
+                                     .updated_at = alert_world_wall(&w),
+                                     .pending = true };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_world_step(
+        &w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
     assert_int_equal(a.change, ALERT_CHANGED);
     assert_int_equal(alert_slot_state(a.slot, alert_world_wall(&w)), ALERT_RESOLVED);
     alert_world_deinit(&w);
@@ -326,7 +342,8 @@ static void reload_makes_new_groups_and_says_nothing_twice(void **state)
     alert_world_run(&w, 120000);
     assert_int_equal(w.sent_count, 1);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_configure(&w, "route: {receiver: new}\nreceivers: [{name: new, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_world_configure(&w, "route: {receiver: new}\nreceivers: [{name: new, webhook_configs: "
+                              "[{url: 'http://x/'}]}]\n");
     alert_world_run(&w, 0); /* the alert is older than group_wait: at once, to its new receiver */
     assert_int_equal(alert_world_sent_to(&w, "new"), 1);
     alert_world_deinit(&w);
@@ -432,7 +449,8 @@ static void after_ten_minutes_down_nothing_is_said_but_what_changed(void **state
     assert_int_equal(w.sent_count, 100);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
-        alert_world_post_at(&w, labels, -60000, i == 7 ? 0 : 240000); /* one is resolved by its sender */
+        alert_world_post_at(&w, labels, -60000,
+                            i == 7 ? 0 : 240000); /* one is resolved by its sender */
     }
     restart_process(&w, 600000);
     assert_int_equal(alert_store_held_count(w.alerts), ALERTS - 1);
@@ -535,7 +553,8 @@ static void stop_keeps_timers_and_what_was_being_said_is_due_at_once(void **stat
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < 2; i++) {
         struct alert_record r;
-        assert_true(alert_snapshot_next(&rest, &record) && alert_record_parse(&a, record, &r, &err));
+        assert_true(alert_snapshot_next(&rest, &record) &&
+                    alert_record_parse(&a, record, &r, &err));
         due_ms[i] = wire_time_sub_ns(r.timer.due, alert_world_wall(&w)) / 1000000;
     }
     assert_int_equal(due_ms[0], 0);
@@ -625,7 +644,8 @@ static void twenty_thousand_groups_due_at_once_are_cut_into_slices(void **state)
     w.now = mono_add(w.now, 10000);
     while (w.sent_count < GROUPS) {
         size_t sent = w.sent_count;
-        assert_false(mono_before(w.now, dispatch_deadline(w.d))); /* there is work: it wants to be called again */
+        assert_false(mono_before(
+            w.now, dispatch_deadline(w.d))); /* there is work: it wants to be called again */
         alert_world_step(&w, NULL);
         most = w.sent_count - sent > most ? w.sent_count - sent : most;
     }
@@ -645,7 +665,8 @@ static void view_is_shared_until_something_changes(void **state)
     struct dispatch_view *a = dispatch_view(w.d, alert_world_wall(&w), false);
     struct dispatch_view *b = dispatch_view(w.d, alert_world_at(&w, 1000), false);
     assert_ptr_equal(a, b);
-    struct dispatch_view *c = dispatch_view(w.d, alert_world_at(&w, 50000), false); /* an alert has ended */
+    struct dispatch_view *c =
+        dispatch_view(w.d, alert_world_at(&w, 50000), false); /* an alert has ended */
     assert_ptr_not_equal(a, c);
     alert_world_silence(&w, "alertname=A", 0, HOUR_MS);
     struct dispatch_view *d = dispatch_view(w.d, alert_world_at(&w, 50001), false);
@@ -663,10 +684,12 @@ static void view_shows_groups_with_their_alerts_and_mutes(void **state)
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route:\n  receiver: r\n  group_by: [alertname]\n  group_wait: 1s\n  group_interval: 10s\n"
-                              "  routes:\n  - {matchers: ['m=\"1\"'], mute_time_intervals: [always]}\n"
-                              "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
-                              "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n");
+    alert_world_configure(
+        &w,
+        "route:\n  receiver: r\n  group_by: [alertname]\n  group_wait: 1s\n  group_interval: 10s\n"
+        "  routes:\n  - {matchers: ['m=\"1\"'], mute_time_intervals: [always]}\n"
+        "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
+        "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n");
     alert_world_post(&w, "alertname=B,instance=2", HOUR_MS);
     alert_world_post(&w, "alertname=B,instance=1", HOUR_MS);
     alert_world_post(&w, "alertname=C,m=1", HOUR_MS);
@@ -676,7 +699,8 @@ static void view_shows_groups_with_their_alerts_and_mutes(void **state)
     const struct dispatch_group_row *b = &v->groups[0], *c = &v->groups[1];
     assert_int_equal(b->route->index, 0);
     assert_int_equal(b->alerts_count, 2);
-    assert_true(str_eq(alert_label_value(v->alerts[b->alerts[0]].alert, STR("instance")), STR("1")));
+    assert_true(
+        str_eq(alert_label_value(v->alerts[b->alerts[0]].alert, STR("instance")), STR("1")));
     assert_int_equal(b->muted_by_count, 0);
     assert_int_equal(c->muted_by_count, 1);
     assert_true(str_eq(c->muted_by[0], STR("always")));
@@ -697,7 +721,8 @@ static void alerts_are_counted_by_what_the_last_flush_found(void **state)
     alert_world_run(&w, 12000);
     alert_world_post(&w, "alertname=C,n=c", HOUR_MS);
     dispatch_collect(w.d, alert_world_wall(&w));
-    static const struct str states[] = { STR_INIT("active"), STR_INIT("suppressed"), STR_INIT("unprocessed") };
+    static const struct str states[] = { STR_INIT("active"), STR_INIT("suppressed"),
+                                         STR_INIT("unprocessed") };
     for (size_t i = 0; i < 3; i++)
         assert_true(gauge_get(metric_vec_gauge(dispatch_stats(w.d)->alerts, &states[i])) == 1);
     assert_true(gauge_get(&dispatch_stats(w.d)->groups) == 3);
@@ -743,11 +768,12 @@ static int64_t next_flush(struct alert_world *w, const char *labels)
 static void configure_timing(struct alert_world *w, int wait_s, int interval_s)
 {
     char yaml[256];
-    (void)snprintf(yaml, sizeof yaml,
-                   "route: {receiver: r, group_by: [alertname], group_wait: %ds, group_interval: %ds}\n"
-                   "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
-                   "inhibit_rules: [{source_matchers: ['s=\"1\"'], target_matchers: ['t=\"1\"']}]\n",
-                   wait_s, interval_s);
+    (void)snprintf(
+        yaml, sizeof yaml,
+        "route: {receiver: r, group_by: [alertname], group_wait: %ds, group_interval: %ds}\n"
+        "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
+        "inhibit_rules: [{source_matchers: ['s=\"1\"'], target_matchers: ['t=\"1\"']}]\n",
+        wait_s, interval_s);
     alert_world_configure(w, yaml);
 }
 
@@ -770,7 +796,8 @@ static void expect_timers(struct alert_world *w, struct buf *records, const char
         if (wire_time_is_zero(r.timer.due))
             buf_c(&got, "gone;");
         else
-            buf_printf(&got, "%lld%s;", (long long)wire_time_to_ms(r.timer.due) - ALERT_WORLD_EPOCH * 1000LL,
+            buf_printf(&got, "%lld%s;",
+                       (long long)wire_time_to_ms(r.timer.due) - ALERT_WORLD_EPOCH * 1000LL,
                        r.timer.flushed ? " flushed" : "");
     }
     assert_string_equal(buf_view(&got).p, want);
@@ -789,7 +816,9 @@ static void a_group_waits_unless_its_first_alert_is_older_than_the_wait(void **s
     struct route_tree *old = route_tree_retain(w.routes);
     alert_world_configure(&w, BASIC);
     alert_world_run(&w, 0);
-    assert_int_equal(dispatch_next_flush(w.d, route_tree_at(old, 0), group_of(&w, "alertname=A")).ms, MONO_NEVER.ms);
+    assert_int_equal(
+        dispatch_next_flush(w.d, route_tree_at(old, 0), group_of(&w, "alertname=A")).ms,
+        MONO_NEVER.ms);
     route_tree_release(old);
     const struct route beyond = { .index = 1 }; /* of a tree that was larger */
     assert_int_equal(dispatch_next_flush(w.d, &beyond, 0).ms, MONO_NEVER.ms);
@@ -821,16 +850,19 @@ static void timers_that_fire_during_a_flush_keep_their_instant_and_their_order(v
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 500);
     assert_int_equal(next_flush(&w, "alertname=A"), 0);
-    assert_false(dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
+    assert_false(
+        dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
     alert_world_post(&w, "alertname=A,n=b", 1000);
     alert_world_run(&w, 1500);
     assert_int_equal(next_flush(&w, "alertname=A"), 1000);
-    assert_false(dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
+    assert_false(
+        dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
     expect_timers(&w, &timers, "500 flushed;1000 flushed;");
     alert_world_post_at(&w, "alertname=A,n=a", -2000, 0);
     alert_world_run(&w, 10000);
     expect_sent(&w, 1, 2500, "a(resolved) b(resolved)", NOTIFY_REASON_ALL_RESOLVED);
-    expect_timers(&w, dispatch_timer_news(w.d), "0;1000 flushed;gone;"); /* it ended while it was due again */
+    expect_timers(&w, dispatch_timer_news(w.d),
+                  "0;1000 flushed;gone;"); /* it ended while it was due again */
     buf_deinit(&timers);
     alert_world_deinit(&w);
 }
@@ -840,8 +872,9 @@ static void a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush(voi
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 11s}\n"
-                              "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_world_configure(
+        &w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 11s}\n"
+            "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
     alert_world_post(&w, "n=a", HOUR_MS);
     alert_world_run(&w, 5000);
     alert_world_peers(&w, NULL, false);
@@ -874,7 +907,8 @@ static void a_flush_has_the_groups_interval_and_ten_seconds_at_least(void **stat
     }
 }
 
-static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers(void **state)
+static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -891,7 +925,8 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
         struct alert_world w;
         alert_world_init(&w, 1);
         alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
-        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777), false, 0 };
+        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777),
+                                 false, 0 };
         dispatch_restore_timer(w.d, &t); /* the last one counts */
         t.due = alert_world_at(&w, cases[i].due_ms);
         t.flushed = cases[i].flushed;
@@ -910,19 +945,23 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
     }
 }
 
-static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat(void **state)
+static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat(
+    void **state)
 {
     (void)state;
     static const struct {
         bool flushed, peers;
         int64_t first_ms, second_ms;
-    } cases[] = { { true, true, 0, 7000 }, { true, false, 0, 30000 }, { false, true, 7000, 37000 } };
+    } cases[] = { { true, true, 0, 7000 },
+                  { true, false, 0, 30000 },
+                  { false, true, 7000, 37000 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_world w;
         alert_world_init(&w, 1);
         alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
-        dispatch_restore_timer(
-            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 7000), cases[i].flushed, 42 });
+        dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
+                                                           alert_world_at(&w, 7000),
+                                                           cases[i].flushed, 42 });
         alert_world_configure(&w, BASIC);
         alert_world_post_at(&w, "alertname=A", -60000, HOUR_MS);
         alert_world_run(&w, cases[i].first_ms + 10);
@@ -938,8 +977,8 @@ static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void *
     for (int64_t ms = 299999; ms <= 300000; ms++) {
         struct alert_world w;
         alert_world_init(&w, 1);
-        dispatch_restore_timer(
-            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 305000), true, 0 });
+        dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
+                                                           alert_world_at(&w, 305000), true, 0 });
         alert_world_configure(&w, BASIC);
         alert_world_run(&w, ms);
         alert_world_post(&w, "alertname=A", HOUR_MS);
@@ -1035,7 +1074,8 @@ static void event(struct alert_world *w, enum dispatch_event_kind kind, uint64_t
     alert_world_step(w, &(struct dispatch_event){ .kind = kind, .heard = heard });
 }
 
-static void a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most(void **state)
+static void a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -1115,11 +1155,13 @@ static void after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sourc
                                    .ends_at = alert_world_at(w, HOUR_MS),
                                    .source = 1 };
         struct dispatch_alert a = { .spec = &spec };
-        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        alert_world_step(w, &(struct dispatch_event){
+                                .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         w->now = mono_add(w->now, ms);
         event(w, DISPATCH_PAUSED, 0);
         spec.ends_at = spec.updated_at = alert_world_wall(w);
-        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
+        alert_world_step(w, &(struct dispatch_event){
+                                .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, ms < 5000 ? ALERT_OLDER : ALERT_CHANGED);
         alert_world_deinit(w);
     }
@@ -1145,7 +1187,8 @@ static void only_a_pause_in_which_alerts_ran_out_begins_a_new_grace(void **state
 
 /* ---- Phases ---- */
 
-static void a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all(void **state)
+static void a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all(
+    void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1156,7 +1199,8 @@ static void a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_
     configure_timing(&w, 0, 30);
     for (size_t groups = 200; groups <= 400; groups += 200) {
         assert_int_equal(dispatch_groups_count(w.d), groups);
-        assert_true(!dispatch_loaded(w.d) && w.sent_count == 0 && mono_before(dispatch_deadline(w.d), w.now));
+        assert_true(!dispatch_loaded(w.d) && w.sent_count == 0 &&
+                    mono_before(dispatch_deadline(w.d), w.now));
         alert_world_step(&w, NULL);
     }
     assert_true(dispatch_loaded(w.d) && w.sent_count > 0);
@@ -1177,7 +1221,8 @@ static void what_reloads_in_a_row_leave_behind_is_let_go_in_slices(void **state)
     for (int i = 0; i < 6; i++)
         alert_world_configure(&w, BASIC);
     assert_int_equal(dispatch_groups_count(w.d), 0);
-    assert_int_equal(first->refs + last->refs, 3); /* the old inhibitor has both, and an old group one */
+    assert_int_equal(first->refs + last->refs,
+                     3); /* the old inhibitor has both, and an old group one */
     alert_world_run(&w, 0);
     assert_int_equal(dispatch_groups_count(w.d), 1500);
     assert_int_equal(first->refs + last->refs, 2);
@@ -1227,7 +1272,9 @@ static void the_next_turn_is_that_of_who_waits_for_its_position(void **state)
     (void)state;
     struct alert_world w;
     begin(&w);
-    alert_world_peers(&w, &(struct claim_members){ (const struct claim_member[]){ PAIR[1], PAIR[0] }, 2, 1 }, true);
+    alert_world_peers(
+        &w, &(struct claim_members){ (const struct claim_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
+        true);
     alert_world_post(&w, "alertname=A", HOUR_MS);
     assert_int_equal(dispatch_next_turn(w.d).ms, MONO_NEVER.ms);
     alert_world_run(&w, 10000);
@@ -1239,7 +1286,8 @@ static void the_next_turn_is_that_of_who_waits_for_its_position(void **state)
 
 static double gauge_of(struct alert_world *w, const char *first, const char *second)
 {
-    return gauge_get(metric_vec_gauge(dispatch_stats(w->d)->alerts, (struct str[]){ str_c(first), str_c(second) }));
+    return gauge_get(metric_vec_gauge(dispatch_stats(w->d)->alerts,
+                                      (struct str[]){ str_c(first), str_c(second) }));
 }
 
 static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(void **state)
@@ -1271,7 +1319,8 @@ static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(vo
     dispatch_collect(w.d, alert_world_wall(&w));
     assert_true(gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 0); /* gone with its group */
     const struct dispatch_stats *stats = dispatch_stats(w.d);
-    assert_true(counter_get(&stats->writes_dispatcher) == 6 && counter_get(&stats->writes_inhibitor) == 6);
+    assert_true(counter_get(&stats->writes_dispatcher) == 6 &&
+                counter_get(&stats->writes_inhibitor) == 6);
     assert_int_equal(stats->processing.buckets[0], 6);
     alert_world_deinit(&w);
 }
@@ -1311,13 +1360,16 @@ static void the_life_of_alerts_is_recorded(void **state)
     size_t with_muted = 0;
     for (struct str rest = buf_view(&lines.lines), json; events_take(&rest, &type, &json);) {
         buf_printf(&got, "%.*s ", STR_ARG(event_type_name(type)));
-        const struct str hash = arena_printf(&w.arena, "{\"hash\":\"%llu\"}",
-                                             (unsigned long long)alert_world_slot(&w, "n=silenced")->value->nflog_hash);
+        const struct str hash =
+            arena_printf(&w.arena, "{\"hash\":\"%llu\"}",
+                         (unsigned long long)alert_world_slot(&w, "n=silenced")->value->nflog_hash);
         with_muted += str_contains(json, STR("\"mutedAlerts\"")) && str_contains(json, hash);
     }
-    assert_string_equal(got.p, "alert_created alert_grouped alert_created alert_grouped alert_created alert_grouped "
-                               "inhibition_muted_alert silence_muted_alert notification "
-                               "silence_muted_alert notification alert_resolved alert_resolved alert_resolved ");
+    assert_string_equal(
+        got.p,
+        "alert_created alert_grouped alert_created alert_grouped alert_created alert_grouped "
+        "inhibition_muted_alert silence_muted_alert notification "
+        "silence_muted_alert notification alert_resolved alert_resolved alert_resolved ");
     assert_int_equal(with_muted, 2);
     buf_deinit(&got);
     buf_deinit(&lines.lines);
@@ -1347,8 +1399,9 @@ static void a_view_is_made_once_for_each_change(void **state)
         int64_t ms;
         bool groups;
         uint64_t version;
-    } asks[] = { { 0, false, 1 },    { 0, false, 1 },    { 1, true, 2 },     { 4999, false, 2 }, { 5000, false, 3 },
-                 { 5999, false, 3 }, { 6000, false, 4 }, { 7000, false, 5 }, { 9000, false, 5 }, { 6999, false, 6 } };
+    } asks[] = { { 0, false, 1 },    { 0, false, 1 },    { 1, true, 2 },     { 4999, false, 2 },
+                 { 5000, false, 3 }, { 5999, false, 3 }, { 6000, false, 4 }, { 7000, false, 5 },
+                 { 9000, false, 5 }, { 6999, false, 6 } };
     for (size_t i = 0; i < ARRAY_LEN(asks); i++)
         assert_int_equal(view_version(&w, asks[i].ms, asks[i].groups), asks[i].version);
     alert_world_run(&w, 9000);
@@ -1367,15 +1420,19 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
     size_t in_groups = 0;
     assert_int_equal(wire_time_cmp(v->now, alert_world_wall(w)), 0);
     assert_int_equal(v->alerts_count, alert_store_count(w->alerts));
-    for (const struct dispatch_alert_row *row = v->alerts; row < v->alerts + v->alerts_count; row++) {
+    for (const struct dispatch_alert_row *row = v->alerts; row < v->alerts + v->alerts_count;
+         row++) {
         const struct alert_slot *s = alert_store_get(w->alerts, row->alert->fp);
         struct str ids[4];
         assert_ptr_equal(row->alert, s->value);
-        assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 && wire_time_cmp(row->updated_at, s->updated_at) == 0);
+        assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 &&
+                    wire_time_cmp(row->updated_at, s->updated_at) == 0);
         assert_true(row->held == s->held && row->routes->n == 1);
-        assert_int_equal(row->inhibited_by, row->inhibited ? alert_world_slot(w, "alertname=S,s=1")->fp : 0);
-        assert_int_equal(row->silenced_by_count,
-                         silence_store_match(w->silences, v->now, alert_labels(s->value, &w->arena), ids, 4));
+        assert_int_equal(row->inhibited_by,
+                         row->inhibited ? alert_world_slot(w, "alertname=S,s=1")->fp : 0);
+        assert_int_equal(
+            row->silenced_by_count,
+            silence_store_match(w->silences, v->now, alert_labels(s->value, &w->arena), ids, 4));
         for (size_t i = 0; i < row->silenced_by_count; i++)
             assert_true(str_eq(row->silenced_by[i], ids[i]));
         assert_true(row->silenced_by_count || !row->silenced_by);
@@ -1384,7 +1441,8 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
     for (const struct dispatch_group_row *g = v->groups; g < v->groups + v->groups_count; g++)
         for (size_t i = 0; i < g->alerts_count; i++, in_groups++)
             assert_true(
-                str_eq(alert_label_value(v->alerts[g->alerts[i]].alert, g->labels.v[0].name), g->labels.v[0].value));
+                str_eq(alert_label_value(v->alerts[g->alerts[i]].alert, g->labels.v[0].name),
+                       g->labels.v[0].value));
     assert_int_equal(in_groups, v->alerts_count);
 }
 
@@ -1401,8 +1459,9 @@ static void views_show_the_stores_whether_their_rows_are_new_or_written_again(vo
     for (int round = 0; round < 12; round++) {
         for (int i = 0; i < round % 4 * 50; i++) {
             unsigned n = (unsigned)rng_below(&w.rng, 300);
-            alert_world_post(&w, arena_printf(&w.arena, "alertname=%u,n=%u,t=%u%c", n % 7, n, n % 2, 0).p,
-                             1000 + 1000 * (i % 2));
+            alert_world_post(
+                &w, arena_printf(&w.arena, "alertname=%u,n=%u,t=%u%c", n % 7, n, n % 2, 0).p,
+                1000 + 1000 * (i % 2));
         }
         const struct wire_time before = alert_world_wall(&w);
         alert_world_run(&w, 1000);
@@ -1428,10 +1487,12 @@ static void a_group_is_muted_by_the_intervals_that_its_last_flush_found(void **s
     struct alert_world w;
     alert_world_init(&w, 1);
     alert_world_configure(
-        &w, "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: [two, one]}]}\n"
-            "receivers: [{name: r}]\ntime_intervals:\n"
-            "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
-            "- {name: two, time_intervals: [{times: [{start_time: '00:00', end_time: '00:02'}]}]}\n");
+        &w,
+        "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: "
+        "[two, one]}]}\n"
+        "receivers: [{name: r}]\ntime_intervals:\n"
+        "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
+        "- {name: two, time_intervals: [{times: [{start_time: '00:00', end_time: '00:02'}]}]}\n");
     alert_world_post(&w, "n=a", HOUR_MS);
     for (size_t muting = 3; muting-- > 0; alert_world_run(&w, 60000)) {
         struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
@@ -1451,9 +1512,10 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, routes: [{group_interval: 10s, continue: true}, "
-                              "{matchers: [n=a], group_interval: 20s}]}\n"
-                              "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_world_configure(
+        &w, "route: {receiver: r, group_wait: 0s, routes: [{group_interval: 10s, continue: true}, "
+            "{matchers: [n=a], group_interval: 20s}]}\n"
+            "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
     alert_world_post(&w, "n=a", 5000);
     alert_world_run(&w, 15000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
@@ -1472,7 +1534,8 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
 static void an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group(void **state)
 {
     (void)state;
-    static const char *const twins[] = { "8yn0iYCKYHlIj4-BwPqk=1,n=twin", "GReLUrM4wMqfg9yzV3KQ=1,n=twin" };
+    static const char *const twins[] = { "8yn0iYCKYHlIj4-BwPqk=1,n=twin",
+                                         "GReLUrM4wMqfg9yzV3KQ=1,n=twin" };
     struct alert_world w;
     begin(&w);
     assert_int_equal(group_of(&w, twins[0]), group_of(&w, twins[1]));
@@ -1499,17 +1562,26 @@ static void an_event_is_what_its_kind_says_whatever_else_it_holds(void **state)
     for (enum dispatch_event_kind kind = DISPATCH_TIMER; kind <= DISPATCH_STOP; kind++) {
         struct paused p;
         struct alert_world *w = begin_with_peers(&p, 2);
-        alert_world_peers(w, &(struct claim_members){ (struct claim_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 }, true);
+        alert_world_peers(w,
+                          &(struct claim_members){
+                              (struct claim_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 },
+                          true);
         struct dispatch_config config = alert_world_read(BASIC);
-        const struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"), .starts_at = alert_world_wall(w),
-                                         .updated_at = alert_world_wall(w), .ends_at = alert_world_at(w, HOUR_MS) };
-        const struct claim_message claims[] = { { .kind = CLAIM_FAIL, .holder = STR("b") }, { .kind = CLAIM_FAIL, .holder = STR("b") } };
-        alert_world_step(w, &(struct dispatch_event){ kind, &config, &(struct dispatch_alert){ .spec = &spec }, 1,
-                                                      &(struct claim_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
-                                                      claims, ARRAY_LEN(claims), 1 });
+        const struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"),
+                                         .starts_at = alert_world_wall(w),
+                                         .updated_at = alert_world_wall(w),
+                                         .ends_at = alert_world_at(w, HOUR_MS) };
+        const struct claim_message claims[] = { { .kind = CLAIM_FAIL, .holder = STR("b") },
+                                                { .kind = CLAIM_FAIL, .holder = STR("b") } };
+        alert_world_step(w, &(struct dispatch_event){
+                                kind, &config, &(struct dispatch_alert){ .spec = &spec }, 1,
+                                &(struct claim_members){ PAIR, 2, 0 }, false,
+                                &(struct notify_result){ 0 }, claims, ARRAY_LEN(claims), 1 });
         assert_int_equal(dispatch_is_hearing(w->d), kind == DISPATCH_PAUSED);
-        assert_int_equal(alert_store_count(w->alerts), 1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
-        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->claims_heard), kind == DISPATCH_CLAIMS ? 2 : 0);
+        assert_int_equal(alert_store_count(w->alerts),
+                         1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
+        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->claims_heard),
+                         kind == DISPATCH_CLAIMS ? 2 : 0);
         assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
         alert_world_run(w, 10000);
         assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP);
@@ -1532,11 +1604,16 @@ static void a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group(voi
         fingerprint fp;
         int64_t updated_ms;
         enum alert_change change;
-    } told[] = { { fp + 1, 0, ALERT_UNKNOWN }, { fp, -30000, ALERT_OLDER }, { fp, 0, ALERT_CHANGED } };
+    } told[] = { { fp + 1, 0, ALERT_UNKNOWN },
+                 { fp, -30000, ALERT_OLDER },
+                 { fp, 0, ALERT_CHANGED } };
     for (size_t i = 0; i < ARRAY_LEN(told); i++) {
-        struct dispatch_alert a = { .times = { .fp = told[i].fp, .ends_at = alert_world_at(&w, HOUR_MS),
-                                               .updated_at = alert_world_at(&w, told[i].updated_ms) } };
-        alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
+        struct dispatch_alert a = { .times = { .fp = told[i].fp,
+                                               .ends_at = alert_world_at(&w, HOUR_MS),
+                                               .updated_at =
+                                                   alert_world_at(&w, told[i].updated_ms) } };
+        alert_world_step(&w, &(struct dispatch_event){
+                                 .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, told[i].change);
         assert_int_equal(dispatch_groups_count(w.d), a.change == ALERT_CHANGED);
     }
@@ -1609,7 +1686,8 @@ static void a_new_silence_is_work_for_the_next_step(void **state)
     alert_world_deinit(&w);
 }
 
-static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make(void **state)
+static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make(
+    void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1617,7 +1695,8 @@ static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_n
     alert_world_run(&w, 300000);
     alert_world_post(&w, "alertname=A", HOUR_MS);
     alert_world_run(&w, 4000);
-    alert_world_configure(&w, "route: {receiver: r, group_by: [n], group_wait: 1m}\nreceivers: [{name: r}]\n");
+    alert_world_configure(
+        &w, "route: {receiver: r, group_by: [n], group_wait: 1m}\nreceivers: [{name: r}]\n");
     alert_world_run(&w, 0);
     alert_world_configure(&w, BASIC);
     alert_world_run(&w, 0);
@@ -1631,7 +1710,8 @@ static void a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_
     struct alert_world w;
     alert_world_init(&w, 1);
     alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, false);
-    dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 30000), true, 0 });
+    dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
+                                                       alert_world_at(&w, 30000), true, 0 });
     alert_world_configure(&w, BASIC);
     alert_world_post(&w, "alertname=A", HOUR_MS);
     expect_timers(&w, dispatch_timer_news(w.d), "30000 flushed;");
@@ -1667,7 +1747,8 @@ static void alerts_are_not_counted_by_state_before_there_are_groups_to_be_in(voi
     struct alert_world w;
     struct metric_registry *r = metric_registry_new();
     alert_world_init(&w, 1);
-    metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(w.d), NULL, NULL);
+    metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(w.d), NULL,
+                        NULL);
     post_many(&w, "alertname", 201);
     alert_world_run(&w, INHIBIT_GC_INTERVAL_MS);
     dispatch_collect(w.d, alert_world_wall(&w));
@@ -1762,19 +1843,23 @@ int main(void)
         cmocka_unit_test(timers_that_fire_during_a_flush_keep_their_instant_and_their_order),
         cmocka_unit_test(a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush),
         cmocka_unit_test(a_flush_has_the_groups_interval_and_ten_seconds_at_least),
-        cmocka_unit_test(a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers),
-        cmocka_unit_test(a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat),
+        cmocka_unit_test(
+            a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers),
+        cmocka_unit_test(
+            a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat),
         cmocka_unit_test(restored_timers_wait_for_their_alerts_until_the_grace_is_over),
         cmocka_unit_test(a_reload_keeps_the_wait_of_a_group_that_was_never_flushed),
         cmocka_unit_test(an_end_that_was_told_makes_no_group_after_a_reload),
         cmocka_unit_test(timers_are_written_in_slices),
-        cmocka_unit_test(a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most),
+        cmocka_unit_test(
+            a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most),
         cmocka_unit_test(a_wall_clock_that_jumps_ahead_by_more_than_a_second_is_a_pause),
         cmocka_unit_test(only_the_answer_to_the_last_question_ends_the_hearing),
         cmocka_unit_test(a_pause_holds_a_retry_back_and_does_not_count_against_an_attempt),
         cmocka_unit_test(after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sources),
         cmocka_unit_test(only_a_pause_in_which_alerts_ran_out_begins_a_new_grace),
-        cmocka_unit_test(a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all),
+        cmocka_unit_test(
+            a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all),
         cmocka_unit_test(what_reloads_in_a_row_leave_behind_is_let_go_in_slices),
         cmocka_unit_test(a_source_that_ended_is_let_go_each_quarter_of_an_hour),
         cmocka_unit_test(after_a_stop_nothing_is_routed_and_a_second_one_cancels),
@@ -1793,7 +1878,8 @@ int main(void)
         cmocka_unit_test(groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each),
         cmocka_unit_test(a_step_flushes_or_lets_go_two_hundred_groups_of_one),
         cmocka_unit_test(a_new_silence_is_work_for_the_next_step),
-        cmocka_unit_test(after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make),
+        cmocka_unit_test(
+            after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make),
         cmocka_unit_test(a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_beat),
         cmocka_unit_test(what_ran_out_before_a_pause_is_not_held),
         cmocka_unit_test(alerts_are_not_counted_by_state_before_there_are_groups_to_be_in),

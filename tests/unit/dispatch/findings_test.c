@@ -1,9 +1,9 @@
 /* What only a flush finds out, as the history has it. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/alert_world.h"
 
@@ -20,11 +20,12 @@ static struct alert_world *begin(struct world *f)
     *f = (struct world){ .history = history_new(0), .seen_ms = -1 };
     alert_world_init(&f->w, 1);
     dispatch_set_history(f->w.d, f->history);
-    alert_world_configure(&f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: "
-                                 "[m=1], mute_time_intervals: [always]}]}\n"
-                                 "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
-                                 "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n"
-                                 "inhibit_rules: [{source_matchers: [s=1], target_matchers: [t=1]}]\n");
+    alert_world_configure(
+        &f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: "
+               "[m=1], mute_time_intervals: [always]}]}\n"
+               "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
+               "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n"
+               "inhibit_rules: [{source_matchers: [s=1], target_matchers: [t=1]}]\n");
     return &f->w;
 }
 
@@ -46,13 +47,14 @@ static const char *found(struct world *f, int64_t ms)
     alert_world_run(&f->w, ms);
     struct history_view *v = history_view(f->history);
     while (history_view_next(v, a, &e) && (e.at -= ALERT_WORLD_EPOCH * 1000LL) > f->seen_ms)
-        text = e.kind == HISTORY_DUE ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000), STR_ARG(e.group),
-                                                    STR_ARG(e.receiver), (int)e.count, text, 0)
-                                           .p
-                                     : arena_printf(a, "%d %s %.*s %.0f%s%.*s;%s%c", (int)(e.at / 1000), kinds[e.kind],
-                                                    STR_ARG(labels_get(e.labels, STR("n"))), e.seconds,
-                                                    e.text.n ? " " : "", STR_ARG(e.text), text, 0)
-                                           .p;
+        text = e.kind == HISTORY_DUE
+                   ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000),
+                                  STR_ARG(e.group), STR_ARG(e.receiver), (int)e.count, text, 0)
+                         .p
+                   : arena_printf(a, "%d %s %.*s %.0f%s%.*s;%s%c", (int)(e.at / 1000),
+                                  kinds[e.kind], STR_ARG(labels_get(e.labels, STR("n"))), e.seconds,
+                                  e.text.n ? " " : "", STR_ARG(e.text), text, 0)
+                         .p;
     history_view_free(v);
     f->seen_ms = f->w.now.ms - ALERT_WORLD_START;
     return text;
@@ -85,7 +87,8 @@ static void an_end_more_than_a_second_after_the_last_word_was_nobodys(void **sta
     alert_world_post_at(w, "n=b", -20000, 0);
     alert_world_post(w, "n=a", 1000);
     alert_world_post(w, "n=b", 1001);
-    assert_string_equal(found(&f, 60000), "40 resolved a 19;40 resolved b 19 because no sender repeated it;");
+    assert_string_equal(found(&f, 60000),
+                        "40 resolved a 19;40 resolved b 19 because no sender repeated it;");
     end(&f);
 }
 
@@ -96,7 +99,8 @@ static void an_alert_that_is_back_after_it_ran_out_fires_again(void **state)
     struct alert_world *w = begin(&f);
     alert_world_post(w, "n=a", HOUR_MS);
     found(&f, 20000);
-    history_add_alert(f.history, alert_world_slot(w, "n=a")->fp, &(struct history_event){ .kind = HISTORY_RESOLVED });
+    history_add_alert(f.history, alert_world_slot(w, "n=a")->fp,
+                      &(struct history_event){ .kind = HISTORY_RESOLVED });
     assert_string_equal(found(&f, 60000), "40 firing a 0;");
     end(&f);
 }
@@ -112,15 +116,16 @@ static void what_mutes_an_alert_is_told_once(void **state)
     struct str id = alert_world_silence(w, "n=a", 4000, HOUR_MS);
     alert_world_run(w, 10000);
     f.seen_ms = 10000;
-    assert_string_equal(found(&f, 60000),
-                        arena_printf(&w->arena,
-                                     "10 muted a 6 by silence %.*s of me;10 muted b 10 by an inhibition rule, "
-                                     "because of {n=\"c\", s=\"1\"};%c",
-                                     STR_ARG(id), 0)
-                            .p);
+    assert_string_equal(
+        found(&f, 60000),
+        arena_printf(&w->arena,
+                     "10 muted a 6 by silence %.*s of me;10 muted b 10 by an inhibition rule, "
+                     "because of {n=\"c\", s=\"1\"};%c",
+                     STR_ARG(id), 0)
+            .p);
     alert_world_post(w, "n=d,m=1", HOUR_MS);
-    assert_string_equal(found(&f, 60000),
-                        "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 for r by the time interval always;");
+    assert_string_equal(found(&f, 60000), "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 "
+                                          "for r by the time interval always;");
     end(&f);
 }
 
@@ -142,10 +147,15 @@ static void an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences(voi
     (void)state;
     struct world f;
     struct alert_world *w = begin(&f);
-    const struct str ids[] = { alert_world_silence(w, "n=a", 0, HOUR_MS), alert_world_silence(w, "n=a", 0, HOUR_MS) };
+    const struct str ids[] = { alert_world_silence(w, "n=a", 0, HOUR_MS),
+                               alert_world_silence(w, "n=a", 0, HOUR_MS) };
     alert_world_post_at(w, "n=a", -HOUR_MS, HOUR_MS);
-    assert_string_equal(found(&f, 0), arena_printf(&w->arena, "0 firing a 3600;0 due {}:{} r 1;0 muted a 0 by silence %.*s of me;",
-                                                   STR_ARG(ids[str_cmp(ids[0], ids[1]) > 0])).p);
+    assert_string_equal(
+        found(&f, 0),
+        arena_printf(&w->arena,
+                     "0 firing a 3600;0 due {}:{} r 1;0 muted a 0 by silence %.*s of me;",
+                     STR_ARG(ids[str_cmp(ids[0], ids[1]) > 0]))
+            .p);
     end(&f);
 }
 

@@ -1,18 +1,23 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "dispatch/members_int.h"
 
 #include <stdio.h>
 
-static struct alert_slot *put(struct alert_store *st, const char *name, const char *job, const char *instance)
+static struct alert_slot *put(struct alert_store *st, const char *name, const char *job,
+                              const char *instance)
 {
-    struct label l[] = { { STR("alertname"), str_c(name) }, { STR("job"), str_c(job) }, { STR("instance"), str_c(instance) } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 3), .generator_url = STR_EMPTY, .ends_at = { 100, 0 } };
+    struct label l[] = { { STR("alertname"), str_c(name) },
+                         { STR("job"), str_c(job) },
+                         { STR("instance"), str_c(instance) } };
+    struct alert_spec spec = { .labels = labels_normalize(l, 3),
+                               .generator_url = STR_EMPTY,
+                               .ends_at = { 100, 0 } };
     struct alert_slot *s;
     alert_store_put(st, (struct wire_time){ 1, 0 }, &spec, &s);
     return s;
@@ -23,8 +28,9 @@ static void order_is_job_then_instance_those_without_last(void **state)
     (void)state;
     struct alert_store_options o = { 0 };
     struct alert_store *st = alert_store_new(&o);
-    struct alert_slot *want[] = { put(st, "Z", "a", "1"), put(st, "A", "a", "2"), put(st, "A", "a", ""),
-                                  put(st, "A", "b", "1"), put(st, "A", "", "0"),  put(st, "A", "", ""),
+    struct alert_slot *want[] = { put(st, "Z", "a", "1"), put(st, "A", "a", "2"),
+                                  put(st, "A", "a", ""),  put(st, "A", "b", "1"),
+                                  put(st, "A", "", "0"),  put(st, "A", "", ""),
                                   put(st, "B", "", "") };
     struct members m = { 0 };
     for (size_t i = 7; i-- > 0;)
@@ -90,7 +96,8 @@ static void who_stands_at_the_wrong_place_is_found_all_the_same(void **state)
 {
     (void)state;
     struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
-    struct alert_slot *v[] = { put(st, "A", "", ""), put(st, "B", "", ""), put(st, "C", "", "") }, copies[3];
+    struct alert_slot *v[] = { put(st, "A", "", ""), put(st, "B", "", ""), put(st, "C", "", "") },
+                      copies[3];
     for (size_t moved = 0; moved < 3; moved++) {
         struct members m = { 0 };
         for (size_t i = 0; i < 3; i++) {

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/alert_world.h"
 
@@ -11,14 +11,15 @@
 /* What notify/outage.c promises, seen through the dispatcher: many groups of one receiver that fails. */
 #define HOUR_MS 3600000
 #define GROUPS  500
-static const char config[] = "route: {receiver: r, group_by: [alertname], group_wait: 1s, group_interval: 10m}\n"
-                             "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n";
+static const char config[] =
+    "route: {receiver: r, group_by: [alertname], group_wait: 1s, group_interval: 10m}\n"
+    "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n";
 
 struct receiver {
     const struct alert_world *w;
-    int64_t up_at_ms;       /* since the world began */
-    const char *never;      /* group key that it never takes; NULL: it takes all */
-    const char *always;     /* one that it takes even while it is down */
+    int64_t up_at_ms;   /* since the world began */
+    const char *never;  /* group key that it never takes; NULL: it takes all */
+    const char *always; /* one that it takes even while it is down */
     bool hangs;
     size_t asked, never_asked;
 };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
@@ -58,8 +58,8 @@ static void settings_are_inherited_and_overridden(void **state)
              "    continue: true\n"
              "receivers: [{name: a}, {name: b}]\n");
     assert_int_equal(route_tree_count(l.tree), 4);
-    const struct route *root = route_tree_at(l.tree, 0), *all = route_tree_at(l.tree, 1), *none = route_tree_at(l.tree, 2),
-                       *plain = route_tree_at(l.tree, 3);
+    const struct route *root = route_tree_at(l.tree, 0), *all = route_tree_at(l.tree, 1),
+                       *none = route_tree_at(l.tree, 2), *plain = route_tree_at(l.tree, 3);
     assert_int_equal(root->group_wait_ms, 30000);
     assert_int_equal(root->repeat_interval_ms, 4 * 3600 * 1000);
     assert_true(str_eq(root->key, STR("{}")));
@@ -87,9 +87,12 @@ static void group_key_is_route_key_and_label_set(void **state)
 {
     (void)state;
     struct loaded l;
-    load(&l, "route:\n  receiver: a\n  group_by: [cluster, alertname, gone]\n  routes:\n  - matchers: ['team=\"a\"']\n"
+    load(&l, "route:\n  receiver: a\n  group_by: [cluster, alertname, gone]\n  routes:\n  - "
+             "matchers: ['team=\"a\"']\n"
              "receivers: [{name: a}]\n");
-    struct label v[] = { { STR("alertname"), STR("A") }, { STR("cluster"), STR("c\"1") }, { STR("x"), STR("y") } };
+    struct label v[] = { { STR("alertname"), STR("A") },
+                         { STR("cluster"), STR("c\"1") },
+                         { STR("x"), STR("y") } };
     struct arena a;
     struct buf key = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
@@ -105,7 +108,8 @@ static void unknown_names_are_errors(void **state)
 {
     (void)state;
     struct loaded l;
-    load(&l, "route:\n  receiver: a\n  routes:\n  - matchers: ['a=\"b\"']\n    mute_time_intervals: [t]\n"
+    load(&l, "route:\n  receiver: a\n  routes:\n  - matchers: ['a=\"b\"']\n    "
+             "mute_time_intervals: [t]\n"
              "receivers: [{name: a}]\ntime_intervals: [{name: t, time_intervals: []}]\n");
     struct notify_receiver known = { .name = STR("other") };
     struct notify_window window = { .name = STR("w") };
@@ -121,7 +125,8 @@ static void unknown_names_are_errors(void **state)
 
 /* ---- Against the definition, over random trees ---- */
 
-static void naive(const struct route_tree *t, const struct route *r, struct labels ls, uint32_t *out, size_t *n)
+static void naive(const struct route_tree *t, const struct route *r, struct labels ls,
+                  uint32_t *out, size_t *n)
 {
     bool any = false;
     for (size_t i = 0; i < r->children_count; i++) {
@@ -149,8 +154,8 @@ static void random_routes(struct buf *b, struct rng *rng, int depth, int indent)
         buf_printf(b, "%*s- matchers: [", indent, "");
         size_t ms = 1 + (size_t)rng_below(rng, 2);
         for (size_t k = 0; k < ms; k++)
-            buf_printf(b, "%s'%c%s\"%s\"'", k ? ", " : "", (char)('a' + rng_below(rng, 3)), ops[rng_below(rng, 6)],
-                       values[rng_below(rng, 6)]);
+            buf_printf(b, "%s'%c%s\"%s\"'", k ? ", " : "", (char)('a' + rng_below(rng, 3)),
+                       ops[rng_below(rng, 6)], values[rng_below(rng, 6)]);
         buf_printf(b, "]\n%*s  continue: %s\n", indent, "", rng_below(rng, 2) ? "true" : "false");
         random_routes(b, rng, depth + 1, indent + 2);
     }
@@ -169,10 +174,12 @@ static void compiled_tree_agrees_with_the_definition(void **state)
         load(&l, yaml.p);
         struct router *router = router_new(l.tree);
         size_t count = route_tree_count(l.tree);
-        uint32_t *want = mem_alloc_array(count, sizeof *want), *got = mem_alloc_array(count, sizeof *got);
+        uint32_t *want = mem_alloc_array(count, sizeof *want),
+                 *got = mem_alloc_array(count, sizeof *got);
         for (int k = 0; k < 64; k++) {
             static const char *const values[] = { "", "1", "2", "3" };
-            struct label v[] = { { STR("a"), str_c(values[k & 3]) }, { STR("b"), str_c(values[k >> 2 & 3]) },
+            struct label v[] = { { STR("a"), str_c(values[k & 3]) },
+                                 { STR("b"), str_c(values[k >> 2 & 3]) },
                                  { STR("c"), str_c(values[k >> 4 & 3]) } };
             struct labels ls = labels_normalize(v, 3);
             size_t n = 0;
@@ -195,7 +202,8 @@ static void known_answer_costs_no_memory(void **state)
 {
     (void)state;
     struct loaded l;
-    load(&l, "route:\n  receiver: a\n  routes:\n  - matchers: ['team=~\"t[0-9]+x?\"']\n    continue: true\n"
+    load(&l, "route:\n  receiver: a\n  routes:\n  - matchers: ['team=~\"t[0-9]+x?\"']\n    "
+             "continue: true\n"
              "  - matchers: ['team=\"t1\"']\nreceivers: [{name: a}]\n");
     struct router *r = router_new(l.tree);
     struct label v[] = { { STR("team"), STR("t1") } };
@@ -215,7 +223,8 @@ static void the_tree_is_drawn_as_amtool_draws_it(void **state)
     struct buf out = { 0 };
     struct label v[] = { { STR("a"), STR("1") }, { STR("b"), STR("1") } };
     load(&l, "route:\n  receiver: r\n  routes:\n"
-             "  - {matchers: [a=1], continue: true, routes: [{matchers: [b=2]}, {matchers: [b=1], receiver: s}]}\n"
+             "  - {matchers: [a=1], continue: true, routes: [{matchers: [b=2]}, {matchers: [b=1], "
+             "receiver: s}]}\n"
              "  - {matchers: [b=1]}\n  - {matchers: [a=1], routes: [{receiver: s}]}\n"
              "receivers: [{name: r}, {name: s}]\n");
     route_print_tree(&out, l.tree);
@@ -248,15 +257,17 @@ static void a_child_has_all_of_its_parent_with_its_own_labels_in_between(void **
     struct loaded l;
     struct buf out = { 0 };
     load(&l, "route: {receiver: r, group_by: ['...'], group_wait: 7s, labels: {b: p, d: p, f: p},\n"
-             "  routes: [{routes: [{labels: {a: c, d: c, e: c}}, {labels: {c: c, g: c}}]}]}\nreceivers: [{name: r}]\n");
+             "  routes: [{routes: [{labels: {a: c, d: c, e: c}}, {labels: {c: c, g: "
+             "c}}]}]}\nreceivers: [{name: r}]\n");
     for (size_t i = 1; i < 4; i++) {
         const struct route *r = route_tree_at(l.tree, i);
         assert_true(r->group_by_all && r->group_wait_ms == 7000 && r->group_interval_ms == 300000);
         assert_true(r->depth == (i == 1 ? 1 : 2) && r->parent == route_tree_at(l.tree, i > 1));
         labels_write(&out, r->labels);
     }
-    assert_string_equal(out.p, "{b=\"p\", d=\"p\", f=\"p\"}{a=\"c\", b=\"p\", d=\"c\", e=\"c\", f=\"p\"}{b=\"p\", "
-                               "c=\"c\", d=\"p\", f=\"p\", g=\"c\"}");
+    assert_string_equal(
+        out.p, "{b=\"p\", d=\"p\", f=\"p\"}{a=\"c\", b=\"p\", d=\"c\", e=\"c\", f=\"p\"}{b=\"p\", "
+               "c=\"c\", d=\"p\", f=\"p\", g=\"c\"}");
     buf_deinit(&out);
     unload(&l);
 }
@@ -265,13 +276,15 @@ static void a_router_that_has_seen_too_many_values_starts_over(void **state)
 {
     (void)state;
     struct loaded l;
-    load(&l, "route: {receiver: r, routes: [{matchers: ['n=~\".*7\"']}]}\nreceivers: [{name: r}]\n");
+    load(&l,
+         "route: {receiver: r, routes: [{matchers: ['n=~\".*7\"']}]}\nreceivers: [{name: r}]\n");
     struct router *r = router_new(l.tree);
     for (int i = 0; i < 20000; i++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", i % 9000);
-        assert_int_equal(router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0],
-                         i % 10 == 7);
+        assert_int_equal(
+            router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0],
+            i % 10 == 7);
     }
     router_release(r);
     unload(&l);
@@ -281,7 +294,8 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "group_by: [a, '...']", "cannot have wildcard group_by (`...`) and other labels at the same time" },
+        { "group_by: [a, '...']",
+          "cannot have wildcard group_by (`...`) and other labels at the same time" },
         { "group_by: [a, b, b]", "duplicated label \"b\" in group_by" },
         { "group_by: ['']", "invalid label name \"\" in group_by list" },
         { "labels: {'': x}", "invalid label name \"\" in route labels" },
@@ -289,7 +303,8 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
         { "repeat_interval: 0s", "repeat_interval cannot be zero" },
         { "routes: [{}, null]", "empty or null route in routes" },
         { "routes: [{routes: [{receiver: x}]}]", "undefined receiver \"x\" used in route" },
-        { "routes: [{routes: [{mute_time_intervals: [t, x]}]}]", "undefined time interval \"x\" used in route" },
+        { "routes: [{routes: [{mute_time_intervals: [t, x]}]}]",
+          "undefined time interval \"x\" used in route" },
         { "routes: [{mute_time_intervals: [x], active_time_intervals: [y]}]",
           "undefined time interval \"y\" used in route" },
         { "match: {a: b}", "root route must not have any matchers" },
@@ -300,9 +315,12 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
         char yaml[256];
         struct config *c;
         struct err err = { 0 };
-        (void)snprintf(yaml, sizeof yaml,
-                       "route: {receiver: r, %s}\nreceivers: [{name: r}]\ntime_intervals: [{name: t}]\n", cases[i][0]);
-        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c, NULL, &err));
+        (void)snprintf(
+            yaml, sizeof yaml,
+            "route: {receiver: r, %s}\nreceivers: [{name: r}]\ntime_intervals: [{name: t}]\n",
+            cases[i][0]);
+        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c,
+                                 NULL, &err));
         if (!str_ends(err_text(&err), str_c(cases[i][1])))
             fail_msg("%s: %s", cases[i][0], err.text);
     }
@@ -325,12 +343,17 @@ static void from_eight_children_on_they_are_found_by_an_exact_matcher(void **sta
         char yaml[256];
         uint32_t match;
         (void)snprintf(yaml, sizeof yaml,
-                       "route: {receiver: r, routes: [&x {matchers: [t=~x]}, *x, *x, *x, *x, *x, %s]}\nreceivers: [{name: r}]\n",
+                       "route: {receiver: r, routes: [&x {matchers: [t=~x]}, *x, *x, *x, *x, *x, "
+                       "%s]}\nreceivers: [{name: r}]\n",
                        cases[i].routes);
         load(&l, yaml);
         const struct child_index *x = &l.tree->v[0].index;
-        assert_true(x->refs_count == cases[i].refs && x->names_count == cases[i].names && l.tree->regexes_count == 1);
-        assert_int_equal(route_tree_match(l.tree, (struct labels){ &(struct label){ STR("t"), STR("1") }, 1 }, &match, 1), 1);
+        assert_true(x->refs_count == cases[i].refs && x->names_count == cases[i].names &&
+                    l.tree->regexes_count == 1);
+        assert_int_equal(
+            route_tree_match(l.tree, (struct labels){ &(struct label){ STR("t"), STR("1") }, 1 },
+                             &match, 1),
+            1);
         assert_int_equal(match, cases[i].match);
         unload(&l);
     }
@@ -342,15 +365,20 @@ static void a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_giv
     struct loaded l;
     char name[] = "t";
     const struct notify_receiver receivers[] = { { .name = STR("a") }, { .name = STR("b") } };
-    const struct notify_window windows[] = { { .name = STR("u") }, { .name = str_c(name), .n = 3 } };
-    load(&l, "route: {receiver: a, routes: [{receiver: b, matchers: [x=~y], active_time_intervals: [t, u]}]}\n"
+    const struct notify_window windows[] = { { .name = STR("u") },
+                                             { .name = str_c(name), .n = 3 } };
+    load(&l, "route: {receiver: a, routes: [{receiver: b, matchers: [x=~y], active_time_intervals: "
+             "[t, u]}]}\n"
              "receivers: [{name: a}, {name: b}]\ntime_intervals: [{name: t}, {name: u}]\n");
-    struct route_tree *t = route_tree_new(l.config->route, &(struct route_env){ receivers, 2, windows, 2 }, &(struct err){ 0 });
+    struct route_tree *t = route_tree_new(
+        l.config->route, &(struct route_env){ receivers, 2, windows, 2 }, &(struct err){ 0 });
     unload(&l);
     name[0] = 'x';
     const struct route *r = route_tree_at(t, 1);
-    assert_true(r->receiver_index == 1 && r->mute_count == 0 && r->active_count == 2 && r->active[0].n == 3);
-    assert_true(str_eq(r->active[0].name, STR("t")) && matcher_matches_value(&r->matchers.v[0], STR("y")));
+    assert_true(r->receiver_index == 1 && r->mute_count == 0 && r->active_count == 2 &&
+                r->active[0].n == 3);
+    assert_true(str_eq(r->active[0].name, STR("t")) &&
+                matcher_matches_value(&r->matchers.v[0], STR("y")));
     route_tree_release(t);
 }
 
@@ -361,8 +389,9 @@ static void a_million_routes_and_one_are_too_many(void **state)
     struct err err = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(branches); i++)
         branches[i] = (struct route_config){ .routes = leaves, .routes_count = ARRAY_LEN(leaves) };
-    assert_null(route_tree_new(&(struct route_config){ .routes = branches, .routes_count = ARRAY_LEN(branches) },
-                               &(struct route_env){ 0 }, &err));
+    assert_null(route_tree_new(
+        &(struct route_config){ .routes = branches, .routes_count = ARRAY_LEN(branches) },
+        &(struct route_env){ 0 }, &err));
     assert_true(err.code == ERR_LIMIT);
     assert_string_equal(err.text, "more than 1000000 routes");
 }
@@ -371,7 +400,8 @@ static void an_empty_list_beside_a_merged_wildcard_makes_one_group(void **state)
 {
     (void)state;
     struct loaded l;
-    load(&l, "<<: {route: {receiver: r, group_by: ['...']}}\nroute: {group_by: []}\nreceivers: [{name: r}]\n");
+    load(&l, "<<: {route: {receiver: r, group_by: ['...']}}\nroute: {group_by: []}\nreceivers: "
+             "[{name: r}]\n");
     assert_false(route_tree_at(l.tree, 0)->group_by_all);
     unload(&l);
 }
@@ -379,16 +409,22 @@ static void an_empty_list_beside_a_merged_wildcard_makes_one_group(void **state)
 static void an_objection_to_the_tree_has_the_line_of_its_route_and_no_column(void **state)
 {
     (void)state;
-    static const char *const routes[] = { "group_wait: 1s", "receiver: x", "receiver: r, match: {a: b}",
-                                          "receiver: r, mute_time_intervals: [t]", "receiver: r, active_time_intervals: [t]" };
+    static const char *const routes[] = { "group_wait: 1s", "receiver: x",
+                                          "receiver: r, match: {a: b}",
+                                          "receiver: r, mute_time_intervals: [t]",
+                                          "receiver: r, active_time_intervals: [t]" };
     for (size_t i = 0; i < ARRAY_LEN(routes); i++) {
         char yaml[256];
         struct config *c;
         struct err err = { 0 };
-        (void)snprintf(yaml, sizeof yaml, "receivers: [{name: r}]\ntime_intervals: [{name: t}]\nroute: {%s}\n", routes[i]);
-        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c, NULL, &err));
+        (void)snprintf(yaml, sizeof yaml,
+                       "receivers: [{name: r}]\ntime_intervals: [{name: t}]\nroute: {%s}\n",
+                       routes[i]);
+        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c,
+                                 NULL, &err));
         assert_true(err.line == 3 && err.column == 0);
-        assert_int_equal(str_ends(err_text(&err), STR("root route must specify a default receiver")), i == 0);
+        assert_int_equal(
+            str_ends(err_text(&err), STR("root route must specify a default receiver")), i == 0);
     }
 }
 

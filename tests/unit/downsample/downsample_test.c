@@ -56,17 +56,20 @@ static void run(struct fixture *f)
         fail_msg("%s", err.text);
 }
 
-static void expect(struct fixture *f, size_t chunk, enum aggregate a, const int64_t *t, const double *v, size_t n)
+static void expect(struct fixture *f, size_t chunk, enum aggregate a, const int64_t *t,
+                   const double *v, size_t n)
 {
     struct aggr_chunk c;
     struct err err;
     columns_reset(&f->c);
     assert_true(chunk < f->out.n && f->out.v[chunk].encoding == CHUNK_AGGR);
-    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) && aggr_part_read(&c.parts[a], &f->c, &err));
+    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) &&
+                aggr_part_read(&c.parts[a], &f->c, &err));
     assert_int_equal(f->c.n, n);
     for (size_t i = 0; i < n; i++)
         if (f->c.t[i] != t[i] || f->c.v[i] != v[i])
-            fail_msg("aggregate %d, point %zu: %lld %g, not %lld %g", (int)a, i, (long long)f->c.t[i], f->c.v[i], (long long)t[i], v[i]);
+            fail_msg("aggregate %d, point %zu: %lld %g, not %lld %g", (int)a, i,
+                     (long long)f->c.t[i], f->c.v[i], (long long)t[i], v[i]);
 }
 
 static struct raw_sample at(int64_t t, double v)
@@ -78,10 +81,13 @@ static void five_minutes_of_raw_samples(void **state)
 {
     (void)state;
     struct fixture f;
-    const struct raw_sample raw[] = { at(MINUTE, 4), at(2 * MINUTE, 7), at(3 * MINUTE, f64_from_bits(STALE_NAN_BITS)),
-                                      at(4 * MINUTE, 2), /* it began anew */
-                                      at(6 * MINUTE, 3), at(7 * MINUTE, NAN) };
-    const int64_t windows[] = { 5 * MINUTE - 1, 6 * MINUTE }, counter[] = { MINUTE, 5 * MINUTE - 1, 6 * MINUTE, 6 * MINUTE };
+    const struct raw_sample raw[] = {
+        at(MINUTE, 4),     at(2 * MINUTE, 7),  at(3 * MINUTE, f64_from_bits(STALE_NAN_BITS)),
+        at(4 * MINUTE, 2), /* it began anew */
+        at(6 * MINUTE, 3), at(7 * MINUTE, NAN)
+    };
+    const int64_t windows[] = { 5 * MINUTE - 1, 6 * MINUTE },
+                  counter[] = { MINUTE, 5 * MINUTE - 1, 6 * MINUTE, 6 * MINUTE };
     begin(&f, 0, 5 * MINUTE);
     give(&f, raw, ARRAY_LEN(raw));
     run(&f);
@@ -129,7 +135,8 @@ static void infinities_have_no_finite_minimum(void **state)
     begin(&f, 0, 5 * MINUTE);
     give(&f, raw, 1);
     run(&f);
-    expect(&f, 0, AGGR_MIN, (const int64_t[]){ MINUTE }, (const double[]){ DBL_MAX }, 1); /* as upstream */
+    expect(&f, 0, AGGR_MIN, (const int64_t[]){ MINUTE }, (const double[]){ DBL_MAX },
+           1); /* as upstream */
     end(&f);
 }
 
@@ -158,7 +165,10 @@ static struct raw_sample histogram(struct arena *a, int64_t t, uint64_t n, doubl
     int64_t *deltas = arena_alloc_array(a, 2, sizeof *deltas);
     deltas[0] = (int64_t)n; /* n in the first bucket, 2n in the second */
     deltas[1] = (int64_t)n;
-    *h = (struct int_histogram){ .schema = 1, .zero_threshold = threshold, .count = 3 * n, .sum = (double)n,
+    *h = (struct int_histogram){ .schema = 1,
+                                 .zero_threshold = threshold,
+                                 .count = 3 * n,
+                                 .sum = (double)n,
                                  .positive = { spans, 1, deltas, 2 } };
     return (struct raw_sample){ .t = t, .h = h };
 }
@@ -168,7 +178,8 @@ static double last_count(struct fixture *f, size_t chunk, enum aggregate a)
     struct aggr_chunk c;
     struct err err;
     columns_reset(&f->c);
-    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) && aggr_part_read(&c.parts[a], &f->c, &err));
+    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) &&
+                aggr_part_read(&c.parts[a], &f->c, &err));
     assert_true(f->c.hn > 0);
     return f->c.h[f->c.hn - 1]->count;
 }
@@ -185,7 +196,8 @@ static void histograms_are_added_up_and_counted_on(void **state)
     give(&f, raw, ARRAY_LEN(raw));
     run(&f);
     assert_int_equal(f.out.n, 2);
-    expect(&f, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE - 1, 5 * MINUTE }, (const double[]){ 5, 1 }, 2);
+    expect(&f, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE - 1, 5 * MINUTE },
+           (const double[]){ 5, 1 }, 2);
     assert_true(last_count(&f, 0, AGGR_COUNTER) == 18 && last_count(&f, 0, AGGR_SUM) == 18);
     assert_true(last_count(&f, 1, AGGR_COUNTER) == 36 && last_count(&f, 1, AGGR_SUM) == 33 + 36);
     begin(&hour, 5 * MINUTE, 60 * MINUTE);
@@ -221,10 +233,14 @@ static void what_no_encoder_takes_is_refused(void **state)
     begin(&f, 5 * MINUTE, 60 * MINUTE);
     give(&f, &(struct raw_sample){ .t = MINUTE }, 1);
     give(&f, &(struct raw_sample){ .t = MINUTE, .fh = &(struct float_histogram){ 0 } }, 1);
-    aggr_chunk_encode(&(struct aggr_chunk){ .parts = { [AGGR_SUM] = { f.in.v[0].encoding, f.in.v[0].bytes },
-                                                       [AGGR_COUNTER] = { f.in.v[1].encoding, f.in.v[1].bytes } } }, &bytes);
+    aggr_chunk_encode(
+        &(struct aggr_chunk){
+            .parts = { [AGGR_SUM] = { f.in.v[0].encoding, f.in.v[0].bytes },
+                       [AGGR_COUNTER] = { f.in.v[1].encoding, f.in.v[1].bytes } } },
+        &bytes);
     f.in.n = 0;
-    assert_true(chunk_list_add(&f.in, &(struct encoded_chunk){ .encoding = CHUNK_AGGR, .bytes = buf_view(&bytes) }, &err));
+    assert_true(chunk_list_add(
+        &f.in, &(struct encoded_chunk){ .encoding = CHUNK_AGGR, .bytes = buf_view(&bytes) }, &err));
     refused(&f, "mixes floats and histograms");
     buf_deinit(&bytes);
 }
@@ -232,9 +248,12 @@ static void what_no_encoder_takes_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(five_minutes_of_raw_samples),       cmocka_unit_test(an_hour_of_five_minutes),
-        cmocka_unit_test(infinities_have_no_finite_minimum), cmocka_unit_test(long_series_are_cut_between_windows),
-        cmocka_unit_test(histograms_are_added_up_and_counted_on), cmocka_unit_test(what_no_encoder_takes_is_refused),
+        cmocka_unit_test(five_minutes_of_raw_samples),
+        cmocka_unit_test(an_hour_of_five_minutes),
+        cmocka_unit_test(infinities_have_no_finite_minimum),
+        cmocka_unit_test(long_series_are_cut_between_windows),
+        cmocka_unit_test(histograms_are_added_up_and_counted_on),
+        cmocka_unit_test(what_no_encoder_takes_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

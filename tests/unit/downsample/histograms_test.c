@@ -34,7 +34,8 @@ static void chunk(void)
             c = part.encoding ? part : c;
         }
         aggr_chunk_encode(&aggr, &bytes);
-        c = (struct encoded_chunk){ c.mint, c.maxt, CHUNK_AGGR, arena_str_take(scenario_arena(), &bytes) };
+        c = (struct encoded_chunk){ c.mint, c.maxt, CHUNK_AGGR,
+                                    arena_str_take(scenario_arena(), &bytes) };
     }
     c.encoding = scenario_has("as-aggregates") ? CHUNK_AGGR : c.encoding;
     chunk_list_borrow(&in, &c);
@@ -48,9 +49,10 @@ static void say_chunk(const struct encoded_chunk *c)
     struct err err;
     assert_true(c->encoding == CHUNK_AGGR && aggr_chunk_decode(c->bytes, &aggr, &err));
     const struct aggr_part *counter = &aggr.parts[AGGR_COUNTER];
-    scenario_say("[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
-                 chunk_samples(c->encoding, c->bytes),
-                 counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
+    scenario_say(
+        "[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
+        chunk_samples(c->encoding, c->bytes),
+        counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
     for (size_t i = 0; i < AGGREGATES && !scenario_has("brief"); i++) {
         columns_reset(&points);
         assert_true(aggr_part_read(&aggr.parts[i], &points, &err));
@@ -79,8 +81,11 @@ static void downsample(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "chunk", chunk }, { "downsample", downsample }, { 0 } };
-    static const char *const paths[] = { "tests/unit/downsample/downsample.scn", "tests/unit/downsample/floats.scn",
+    static const struct scenario_verb verbs[] = { { "chunk", chunk },
+                                                  { "downsample", downsample },
+                                                  { 0 } };
+    static const char *const paths[] = { "tests/unit/downsample/downsample.scn",
+                                         "tests/unit/downsample/floats.scn",
                                          "tests/unit/downsample/histograms.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

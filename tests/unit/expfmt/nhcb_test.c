@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 
+#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <cmocka.h>
 
 /* Every series of the text, one a line. */
 static void expect(const char *text, bool keep_classic, const char *shown)
@@ -43,32 +43,40 @@ static void expect(const char *text, bool keep_classic, const char *shown)
     expfmt_parser_deinit(&p);
 }
 
-#define HISTOGRAM(x, one, two, inf) \
-    "h_bucket{x=\"" x "\",le=\"1\"} " one "\nh_bucket{x=\"" x "\",le=\"2\"} " two "\nh_bucket{x=\"" x "\",le=\"+Inf\"} " inf "\n" \
+#define HISTOGRAM(x, one, two, inf)                                                                \
+    "h_bucket{x=\"" x "\",le=\"1\"} " one "\nh_bucket{x=\"" x "\",le=\"2\"} " two                  \
+    "\nh_bucket{x=\"" x "\",le=\"+Inf\"} " inf "\n"                                                \
     "h_sum{x=\"" x "\"} 5\nh_count{x=\"" x "\"} " inf "\n"
 
 static void histograms_are_gathered_by_their_labels(void **state)
 {
     (void)state;
-    expect("a 1\n# TYPE h histogram\n" HISTOGRAM("a", "1", "3", "4") HISTOGRAM("b", "0", "0.5", "2") "# TYPE c counter\nc 2\n", false,
-           "{__name__=\"a\"} 1\n{__name__=\"h\", x=\"a\"}{count:4, sum:5, [-Inf,1]:1, (1,2]:2, (2,+Inf]:1}\n"
-           "{__name__=\"h\", x=\"b\"}{count:2, sum:5, (1,2]:0.5, (2,+Inf]:1.5}\n{__name__=\"c\"} 2\n");
+    expect(
+        "a 1\n# TYPE h histogram\n" HISTOGRAM("a", "1", "3", "4")
+            HISTOGRAM("b", "0", "0.5", "2") "# TYPE c counter\nc 2\n",
+        false,
+        "{__name__=\"a\"} 1\n{__name__=\"h\", x=\"a\"}{count:4, sum:5, [-Inf,1]:1, (1,2]:2, "
+        "(2,+Inf]:1}\n"
+        "{__name__=\"h\", x=\"b\"}{count:2, sum:5, (1,2]:0.5, (2,+Inf]:1.5}\n{__name__=\"c\"} 2\n");
 }
 
 static void classic_series_may_stay(void **state)
 {
     (void)state;
     expect("# TYPE h histogram\nh_bucket{le=\"+Inf\"} 4\nh_count 4\n", true,
-           "{__name__=\"h_bucket\", le=\"+Inf\"} 4\n{__name__=\"h_count\"} 4\n{__name__=\"h\"}{count:4, sum:0, [-Inf,+Inf]:4}\n");
+           "{__name__=\"h_bucket\", le=\"+Inf\"} 4\n{__name__=\"h_count\"} "
+           "4\n{__name__=\"h\"}{count:4, sum:0, [-Inf,+Inf]:4}\n");
 }
 
 static void what_is_no_histogram_is_left_alone(void **state)
 {
     (void)state;
     expect("h_bucket{le=\"1\"} 1\nh_count 1\n# TYPE h histogram\nh_other 3\n", false,
-           "{__name__=\"h_bucket\", le=\"1\"} 1\n{__name__=\"h_count\"} 1\n{__name__=\"h_other\"} 3\n");
+           "{__name__=\"h_bucket\", le=\"1\"} 1\n{__name__=\"h_count\"} 1\n{__name__=\"h_other\"} "
+           "3\n");
     /* contradictory: gone, as upstream's */
-    expect("# TYPE h histogram\nh_bucket{le=\"1\"} 5\nh_bucket{le=\"2\"} 1\nh_count 5\na 1\n", false, "{__name__=\"a\"} 1\n");
+    expect("# TYPE h histogram\nh_bucket{le=\"1\"} 5\nh_bucket{le=\"2\"} 1\nh_count 5\na 1\n",
+           false, "{__name__=\"a\"} 1\n");
 }
 
 int main(void)

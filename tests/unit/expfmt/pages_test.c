@@ -44,7 +44,11 @@ static void show_histogram(struct buf *b, const struct expfmt_parser *p)
         float_histogram_from_int(scenario_arena(), p->h, &h);
     else
         h = *p->fh;
-    buf_printf(b, " %s%s schema=%d", p->h ? "integer" : "float", h.hint == RESET_GAUGE ? " gauge" : h.hint ? " hinted" : "", h.schema);
+    buf_printf(b, " %s%s schema=%d", p->h ? "integer" : "float",
+               h.hint == RESET_GAUGE ? " gauge"
+               : h.hint              ? " hinted"
+                                     : "",
+               h.schema);
     show_number(b, " count=", h.count);
     show_number(b, " sum=", h.sum);
     if (h.zero_count != 0 || h.zero_threshold != 0)
@@ -71,7 +75,8 @@ static bool show_exemplars(struct buf *b, struct expfmt_parser *p, struct err *e
     return true;
 }
 
-static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry, struct err *err)
+static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry,
+                        struct err *err)
 {
     struct labels ls;
     bool duplicate = true;
@@ -82,7 +87,8 @@ static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entr
         return false;
     for (size_t i = 1; i < ls.n; i++)
         assert_true(str_cmp(ls.v[i - 1].name, ls.v[i].name) <= 0);
-    buf_printf(b, "%s%s", scenario_has("keys") ? go_quoted(p->series).text : scenario_show(ls), duplicate ? " (a name twice)" : "");
+    buf_printf(b, "%s%s", scenario_has("keys") ? go_quoted(p->series).text : scenario_show(ls),
+               duplicate ? " (a name twice)" : "");
     if (entry == EXPFMT_HISTOGRAM)
         show_histogram(b, p);
     else
@@ -95,7 +101,8 @@ static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entr
     return show_exemplars(b, p, err);
 }
 
-static bool show_entry(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry, struct err *err)
+static bool show_entry(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry,
+                       struct err *err)
 {
     if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
         return show_sample(b, p, entry, err);
@@ -104,7 +111,8 @@ static bool show_entry(struct buf *b, struct expfmt_parser *p, enum expfmt_entry
     else if (entry == EXPFMT_TYPE)
         buf_printf(b, "type %s %s", go_quoted(p->family).text, expfmt_type_text(p->type).p);
     else
-        buf_printf(b, "%s %s %s", entry == EXPFMT_HELP ? "help" : "unit", go_quoted(p->family).text, go_quoted(p->meta).text);
+        buf_printf(b, "%s %s %s", entry == EXPFMT_HELP ? "help" : "unit", go_quoted(p->family).text,
+                   go_quoted(p->meta).text);
     return true;
 }
 
@@ -129,7 +137,8 @@ static struct str read_page(struct str page, bool knowing)
     expfmt_starts_begin(&w.starts, p);
     for (struct expfmt_mark *mark = w.marks; ok; mark++) {
         assert_true(mark < w.marks + ARRAY_LEN(w.marks));
-        ok = knowing ? expfmt_next_known(p, *mark, &hit, &entry, &err) : expfmt_next(p, &entry, &err);
+        ok = knowing ? expfmt_next_known(p, *mark, &hit, &entry, &err)
+                     : expfmt_next(p, &entry, &err);
         *mark = ok && entry == EXPFMT_SERIES ? expfmt_mark(p, entry) : (struct expfmt_mark){ 0 };
         if (ok && entry == EXPFMT_END)
             break;
@@ -152,16 +161,22 @@ static void say_page(struct str page)
     }
     const struct str said = read_page(page, false);
     assert_string_equal(read_page(page, true).p, said.p);
-    for (int knowing = 0; w.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && knowing < 2; knowing++)
-        assert_string_equal(read_page(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), knowing).p, said.p);
+    for (int knowing = 0;
+         w.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && knowing < 2; knowing++)
+        assert_string_equal(
+            read_page(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), knowing).p,
+            said.p);
     scenario_say("%s", said.p);
 }
 
 static void add_line(struct buf *page, struct str line)
 {
     if (w.syntax == EXPFMT_SYNTAX_PROTOBUF) {
-        buf_str(page, scenario_has("bare") ? pb_of_text(line)
-                                           : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))), 1));
+        buf_str(page,
+                scenario_has("bare")
+                    ? pb_of_text(line)
+                    : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))),
+                               1));
         return;
     }
     while (line.n)
@@ -173,12 +188,15 @@ static void read_pages(void)
 {
     const char first = scenario_word(0).p[0];
     struct buf page = { 0 };
-    w.syntax = first == 't' ? EXPFMT_SYNTAX_TEXT : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS : EXPFMT_SYNTAX_PROTOBUF;
+    w.syntax = first == 't'   ? EXPFMT_SYNTAX_TEXT
+               : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS
+                              : EXPFMT_SYNTAX_PROTOBUF;
     for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);) {
         add_line(&page, line);
         if (rest.n && scenario_has("page"))
             continue;
-        buf_c(&page, w.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare") ? "# EOF\n" : "");
+        buf_c(&page,
+              w.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare") ? "# EOF\n" : "");
         say_page(arena_str_take(scenario_arena(), &page));
     }
 }
@@ -198,8 +216,11 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "text", read_pages }, { "openmetrics", read_pages }, { "protobuf", read_pages }, { 0 } };
-    static const char *const paths[] = { "tests/unit/expfmt/text.scn", "tests/unit/expfmt/protobuf.scn",
+    static const struct scenario_verb verbs[] = {
+        { "text", read_pages }, { "openmetrics", read_pages }, { "protobuf", read_pages }, { 0 }
+    };
+    static const char *const paths[] = { "tests/unit/expfmt/text.scn",
+                                         "tests/unit/expfmt/protobuf.scn",
                                          "tests/unit/expfmt/histograms.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

@@ -1,9 +1,9 @@
 /* Small pages as the parsers of text see them; tests/conformance/exposition.c has what a real server made of many more. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/skip.h"
 
@@ -28,12 +28,21 @@ static void tell(struct expfmt_parser *p, enum expfmt_entry e, struct buf *out)
         if (p->has_exemplar)
             buf_printf(out, " # %.*s %g", STR_ARG(p->exemplar_labels), p->exemplar_value);
         break;
-    case EXPFMT_TYPE: buf_printf(out, "T %.*s %.*s", STR_ARG(p->family), STR_ARG(expfmt_type_text(p->type))); break;
-    case EXPFMT_HELP: buf_printf(out, "H %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta)); break;
-    case EXPFMT_UNIT: buf_printf(out, "U %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta)); break;
-    case EXPFMT_COMMENT: buf_c(out, "C"); break;
+    case EXPFMT_TYPE:
+        buf_printf(out, "T %.*s %.*s", STR_ARG(p->family), STR_ARG(expfmt_type_text(p->type)));
+        break;
+    case EXPFMT_HELP:
+        buf_printf(out, "H %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta));
+        break;
+    case EXPFMT_UNIT:
+        buf_printf(out, "U %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta));
+        break;
+    case EXPFMT_COMMENT:
+        buf_c(out, "C");
+        break;
     case EXPFMT_HISTOGRAM:
-    case EXPFMT_END: break;
+    case EXPFMT_END:
+        break;
     }
     buf_byte(out, '|');
 }
@@ -62,23 +71,32 @@ static void text_is_lenient_between_tokens(void **state)
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT;
     expect(text, "a 1\nb{x=\"1\" , } 2.5 7\n", "S a 1|S b{x=\"1\" , } 2.5 7|");
-    expect(text, "# HELP a x\\\\y\\nz\n# TYPE a counter\n# any\na 1 ", "H a x\\y\nz|T a counter|C|S a 1|");
-    expect(text, "# HELP \"a.b\" text\n# TYPE \"q\\\"\" gauge\n{\"a.b\",c=\"d\"} 3\n", "H a.b text|T q\" gauge|S {\"a.b\",c=\"d\"} 3|");
+    expect(text, "# HELP a x\\\\y\\nz\n# TYPE a counter\n# any\na 1 ",
+           "H a x\\y\nz|T a counter|C|S a 1|");
+    expect(text, "# HELP \"a.b\" text\n# TYPE \"q\\\"\" gauge\n{\"a.b\",c=\"d\"} 3\n",
+           "H a.b text|T q\" gauge|S {\"a.b\",c=\"d\"} 3|");
     expect(text, "a{x=\"}\\\"\"} NaN\n", "S a{x=\"}\\\"\"} nan|");
-    expect(text, "a 1\na 0x1\n", "S a 1|! strconv.ParseFloat: parsing \"0x1\": invalid syntax while parsing: \"a 0x1\"");
+    expect(text, "a 1\na 0x1\n",
+           "S a 1|! strconv.ParseFloat: parsing \"0x1\": invalid syntax while parsing: \"a 0x1\"");
     expect(text, "# TYPE a gauge\r\n", "! invalid metric type \"gauge\\r\"");
     expect(text, "# HELP a \xe9\n", "! help text \"\\xe9\" is not a valid utf8 string");
-    expect(text, "a{x=1} 1\n", "! expected label value, got \"1\" (\"INVALID\") while parsing: \"a{x=1\"");
-    expect(text, "# TYPE 1 gauge\n", "! expected metric name after comment, got \"1\" (\"INVALID\") while parsing: \"# TYPE 1\"");
+    expect(text, "a{x=1} 1\n",
+           "! expected label value, got \"1\" (\"INVALID\") while parsing: \"a{x=1\"");
+    expect(text, "# TYPE 1 gauge\n",
+           "! expected metric name after comment, got \"1\" (\"INVALID\") while parsing: \"# TYPE "
+           "1\"");
 }
 
 static void openmetrics_takes_nothing_that_it_did_not_ask_for(void **state)
 {
     (void)state;
     const enum expfmt_syntax om = EXPFMT_SYNTAX_OPENMETRICS;
-    expect(om, "# TYPE a_s counter\n# UNIT a_s s\n# HELP a_s b\na_s_total{x=\"1\"} 2 1.5 # {t=\"i\"} 0.5 1\n# EOF\n",
+    expect(om,
+           "# TYPE a_s counter\n# UNIT a_s s\n# HELP a_s b\na_s_total{x=\"1\"} 2 1.5 # {t=\"i\"} "
+           "0.5 1\n# EOF\n",
            "T a_s counter|U a_s s|H a_s b|S a_s_total{x=\"1\"} 2 1500 # {t=\"i\"} 0.5|");
-    expect(om, "a 1 1790000000000000000\n# EOF\n", "S a 1 9200000000000000000|"); /* nanoseconds: the store's to refuse */
+    expect(om, "a 1 1790000000000000000\n# EOF\n",
+           "S a 1 9200000000000000000|"); /* nanoseconds: the store's to refuse */
     expect(om, "a 1\n", "S a 1|! data does not end with # EOF");
     expect(om, "a 1\n# EOF\nb 2\n", "S a 1|! unexpected data after # EOF");
 }
@@ -87,9 +105,32 @@ static void each_place_of_an_openmetrics_line_is_checked(void **state)
 {
     (void)state;
     static const char *const bad[] = {
-        "a\n", "a x\n", "a  1\n", "a 1 x\n", "a 1 NaN\n", "a 1 1 \n", "a 1 1 x\n", "a 1 #\n", "a 1 # x\n", "a 1 # {b=1} 1\n", "a 1 # {b=\"1\"}\n",
-        "a 1 # {b=\"1\"} x\n", "a 1 # {b=\"1\"} 1 x\n", "a 1 # {b=\"1\"} 1 Inf\n", "a 1 # {b=\"1\"} 1 1 1\n", "a{b=\"1\" 1\n", "a{b=\"1\"c=\"1\"} 1\n", "{b=\"1\"} 1\n",
-        "#\n", "# any\n", "# TYPE\n", "# TYPE a\n", "# TYPE a nothing\n", "# TYPE 1 gauge\n", "# UNIT a s\n", "# HELP a \xff\n",
+        "a\n",
+        "a x\n",
+        "a  1\n",
+        "a 1 x\n",
+        "a 1 NaN\n",
+        "a 1 1 \n",
+        "a 1 1 x\n",
+        "a 1 #\n",
+        "a 1 # x\n",
+        "a 1 # {b=1} 1\n",
+        "a 1 # {b=\"1\"}\n",
+        "a 1 # {b=\"1\"} x\n",
+        "a 1 # {b=\"1\"} 1 x\n",
+        "a 1 # {b=\"1\"} 1 Inf\n",
+        "a 1 # {b=\"1\"} 1 1 1\n",
+        "a{b=\"1\" 1\n",
+        "a{b=\"1\"c=\"1\"} 1\n",
+        "{b=\"1\"} 1\n",
+        "#\n",
+        "# any\n",
+        "# TYPE\n",
+        "# TYPE a\n",
+        "# TYPE a nothing\n",
+        "# TYPE 1 gauge\n",
+        "# UNIT a s\n",
+        "# HELP a \xff\n",
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct expfmt_parser p = { 0 };
@@ -115,11 +156,13 @@ static void labels_are_sorted_and_doubles_told(void **state)
     enum expfmt_entry e;
     bool twice;
     arena_init(&a, ARENA_NO_LIMIT);
-    expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT, STR("m{z=\"1\",b=\"x\\ny\",empty=\"\"} 1\nm{a=\"1\",a=\"2\"} 1\n"));
+    expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT,
+                       STR("m{z=\"1\",b=\"x\\ny\",empty=\"\"} 1\nm{a=\"1\",a=\"2\"} 1\n"));
     assert_true(expfmt_next(&p, &e, &err) && expfmt_labels(&p, &a, &ls, &twice, &err));
     assert_false(twice);
     assert_int_equal(ls.n, 3);
-    assert_true(str_eq(ls.v[0].name, STR("__name__")) && str_eq(ls.v[1].value, STR("x\ny")) && str_eq(ls.v[2].name, STR("z")));
+    assert_true(str_eq(ls.v[0].name, STR("__name__")) && str_eq(ls.v[1].value, STR("x\ny")) &&
+                str_eq(ls.v[2].name, STR("z")));
     assert_true(expfmt_next(&p, &e, &err) && expfmt_labels(&p, &a, &ls, &twice, &err));
     assert_true(twice);
     expfmt_parser_deinit(&p);
@@ -184,7 +227,8 @@ static void parser_end(struct expfmt_parser *p)
 }
 
 /* Of the entry behind so many others. */
-static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, int others, bool type_and_unit)
+static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, int others,
+                                  bool type_and_unit)
 {
     struct expfmt_parser p = parser_of(syntax, page);
     struct err err;
@@ -206,14 +250,16 @@ static void a_whole_comment_is_known_again_in_its_own_format(void **state)
         struct str page;
         size_t passed;
     } cases[] = {
-        { text, STR("# HELP a b\n"), 11 }, { om, STR("# HELP a b\nc"), 11 }, { text, STR("# HELP a b"), 0 },
-        { text, STR("# HELP a bc\n"), 0 }, { text, STR("# HELP a c\n"), 0 },
+        { text, STR("# HELP a b\n"), 11 }, { om, STR("# HELP a b\nc"), 11 },
+        { text, STR("# HELP a b"), 0 },    { text, STR("# HELP a bc\n"), 0 },
+        { text, STR("# HELP a c\n"), 0 },
     };
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
         struct expfmt_parser p = parser_of(cases[i / 2].syntax, cases[i / 2].page);
         const enum expfmt_syntax before = i % 2 ? om : text;
         const size_t passed = before == p.syntax ? cases[i / 2].passed : 0;
-        assert_int_equal(expfmt_skip_known(&p, mark_of(before, STR("x 1\n# HELP a b\n"), 1, true)), passed > 0);
+        assert_int_equal(expfmt_skip_known(&p, mark_of(before, STR("x 1\n# HELP a b\n"), 1, true)),
+                         passed > 0);
         assert_int_equal(p.at, passed);
         parser_end(&p);
     }
@@ -230,7 +276,8 @@ static void a_known_series_is_hit_if_its_value_follows(void **state)
     static const struct {
         const char *line;
         bool hit;
-    } cases[] = { { "m 1", true }, { "m   1 2", true }, { "m  {a=\"1\"} 1", false }, { "mm 1", false }, { "n 1", false }, { "m\t1", false } };
+    } cases[] = { { "m 1", true },   { "m   1 2", true }, { "m  {a=\"1\"} 1", false },
+                  { "mm 1", false }, { "n 1", false },    { "m\t1", false } };
     const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
         struct buf page = { 0 };
@@ -240,7 +287,8 @@ static void a_known_series_is_hit_if_its_value_follows(void **state)
         buf_printf(&page, "x 0 5\n%s\n%*s", cases[i / 2].line, i % 2 ? 64 : 0, "");
         struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
         assert_true(expfmt_next(&p, &e, &err) && expfmt_next_known(&p, known, &hit, &e, &err));
-        assert_true(hit == cases[i / 2].hit && e == EXPFMT_SERIES && p.value == 1 && p.entry_at == 6 && p.has_t == (i / 2 == 1));
+        assert_true(hit == cases[i / 2].hit && e == EXPFMT_SERIES && p.value == 1 &&
+                    p.entry_at == 6 && p.has_t == (i / 2 == 1));
         parser_end(&p);
         buf_deinit(&page);
     }
@@ -251,7 +299,7 @@ static void only_a_known_series_with_a_plain_number_is_passed_over(void **state)
     (void)state;
     static const struct {
         const char *line;
-        size_t room; /* from the value on */
+        size_t room;  /* from the value on */
         double value; /* 0: it is not */
     } cases[] = {
         { "m 7", 17, 7 },
@@ -285,7 +333,8 @@ static void only_a_known_series_with_a_plain_number_is_passed_over(void **state)
         struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
         p.at = 1;
         const bool passed = expfmt_skip_plain(&p, known, &v);
-        if (passed != (cases[i].value != 0) || (passed && v != cases[i].value) || p.at != (passed ? n + 2 : 1))
+        if (passed != (cases[i].value != 0) || (passed && v != cases[i].value) ||
+            p.at != (passed ? n + 2 : 1))
             fail_msg("%s in %zu", cases[i].line, cases[i].room);
         parser_end(&p);
         buf_deinit(&page);
@@ -310,7 +359,9 @@ static void labels_and_the_texts_of_errors_are_bounded(void **state)
     parser_end(&p);
     char line[256], wanted[512];
     snprintf(line, sizeof line, "m %0200dz", 0);
-    snprintf(wanted, sizeof wanted, "! strconv.ParseFloat: parsing \"%0128d\": invalid syntax while parsing: \"m %0126d\"", 0, 0);
+    snprintf(wanted, sizeof wanted,
+             "! strconv.ParseFloat: parsing \"%0128d\": invalid syntax while parsing: \"m %0126d\"",
+             0, 0);
     expect(EXPFMT_SYNTAX_TEXT, line, wanted);
     buf_deinit(&page);
 }
@@ -351,7 +402,8 @@ static void memory_does_not_grow_with_the_page(void **state)
         enum expfmt_syntax syntax;
         struct str head, pair;
     } cases[] = {
-        { EXPFMT_SYNTAX_OPENMETRICS, STR_INIT("# TYPE h histogram\nh_created 1\n"), STR_INIT("h_count{a=\"1\"} 1\nh_count{a=\"2\"} 1\n") },
+        { EXPFMT_SYNTAX_OPENMETRICS, STR_INIT("# TYPE h histogram\nh_created 1\n"),
+          STR_INIT("h_count{a=\"1\"} 1\nh_count{a=\"2\"} 1\n") },
         { EXPFMT_SYNTAX_PROTOBUF, STR_INIT(""), STR_INIT("\x07\x0a\x01m\x22\x00\x22\x00") },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
@@ -372,7 +424,8 @@ static void a_histogram_reserves_room_for_what_it_has_not_for_its_size(void **st
     const size_t family = pb_begin_delimited(&page);
     pb_write_str(&page, 1, STR("h"));
     pb_write_u64(&page, 3, 4);
-    const size_t metric = pb_begin(&page, 4), histogram = pb_begin(&page, 7), unknown = pb_begin(&page, 20);
+    const size_t metric = pb_begin(&page, 4), histogram = pb_begin(&page, 7),
+                 unknown = pb_begin(&page, 20);
     buf_fill(&page, 0, 1 << 20);
     pb_end(&page, unknown);
     pb_end(&page, histogram);
@@ -392,7 +445,8 @@ static void a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels(void **
     (void)state;
     static const char *const cases[][2] = {
         { "{a=\"1\"} 1\n", "metric name not set while parsing: \"{a=\"1\"}\"" },
-        { "m{abc=} 1\n", "expected label value, got \"}\" (\"INVALID\") while parsing: \"m{abc=}\"" },
+        { "m{abc=} 1\n",
+          "expected label value, got \"}\" (\"INVALID\") while parsing: \"m{abc=}\"" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, str_c(cases[i][0]));

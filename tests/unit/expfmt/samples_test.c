@@ -1,9 +1,9 @@
 /* Samples of a store as an exposition: families, escaped names, histograms; protobuf is read back. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "expfmt/parse.h"
@@ -12,15 +12,22 @@
 
 #include <math.h>
 
-static struct label plain[] = { { STR_INIT("a"), STR_INIT("q\"\\\n") }, { STR_INIT("instance"), STR_INIT("") } };
+static struct label plain[] = { { STR_INIT("a"), STR_INIT("q\"\\\n") },
+                                { STR_INIT("instance"), STR_INIT("") } };
 static struct label dotted[] = { { STR_INIT("la.bel"), STR_INIT("1") } };
 static double buckets[] = { 2, 3 }, few[] = { 1.5 };
 static const double bounds[] = { 0.5, 1, 2 };
 static const struct histogram_span one[] = { { -1, 1 } }, custom[] = { { 0, 1 }, { 1, 1 } };
-static const struct float_histogram native = { .schema = 2, .count = 1.5, .sum = -3, .zero_threshold = 0.25,
-                                               .negative = { one, 1, few, 1 } };
-static const struct float_histogram nhcb = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 6, .sum = 7.5, .hint = RESET_GAUGE,
-                                             .positive = { custom, 2, buckets, 2 }, .custom_values = bounds, .custom_values_count = 3 };
+static const struct float_histogram native = {
+    .schema = 2, .count = 1.5, .sum = -3, .zero_threshold = 0.25, .negative = { one, 1, few, 1 }
+};
+static const struct float_histogram nhcb = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                             .count = 6,
+                                             .sum = 7.5,
+                                             .hint = RESET_GAUGE,
+                                             .positive = { custom, 2, buckets, 2 },
+                                             .custom_values = bounds,
+                                             .custom_values_count = 3 };
 
 static void write(struct buf *out, const char *accept)
 {
@@ -42,11 +49,14 @@ static void expect(const char *accept, const char *label, const char *odd)
 {
     struct buf got = { 0 }, want = { 0 };
     write(&got, accept);
-    buf_printf(&want,
-               "# TYPE m untyped\nm{a=\"q\\\"\\\\\\n\",instance=\"\"} 0 1000\nm +Inf -5\n# TYPE m histogram\n"
-               "m_bucket{%s=\"1\",le=\"0.5\"} 2 7\nm_bucket{%s=\"1\",le=\"1\"} 2 7\nm_bucket{%s=\"1\",le=\"2\"} 5 7\n"
-               "m_bucket{%s=\"1\",le=\"+Inf\"} 6 7\nm_sum{%s=\"1\"} 7.5 7\nm_count{%s=\"1\"} 6 7\n%s",
-               label, label, label, label, label, label, odd);
+    buf_printf(
+        &want,
+        "# TYPE m untyped\nm{a=\"q\\\"\\\\\\n\",instance=\"\"} 0 1000\nm +Inf -5\n# TYPE m "
+        "histogram\n"
+        "m_bucket{%s=\"1\",le=\"0.5\"} 2 7\nm_bucket{%s=\"1\",le=\"1\"} 2 "
+        "7\nm_bucket{%s=\"1\",le=\"2\"} 5 7\n"
+        "m_bucket{%s=\"1\",le=\"+Inf\"} 6 7\nm_sum{%s=\"1\"} 7.5 7\nm_count{%s=\"1\"} 6 7\n%s",
+        label, label, label, label, label, label, odd);
     buf_byte(&got, '\0');
     buf_byte(&want, '\0');
     assert_string_equal(got.p, want.p);
@@ -58,8 +68,10 @@ static void texts_escape_names_as_they_are_asked_to(void **state)
 {
     (void)state;
     expect("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
-    expect("text/plain;escaping=dots", "la_dot_bel", "# TYPE n_____dot_1 untyped\nn_____dot_1{la_dot_bel=\"1\"} 1e+22 9\n");
-    expect("text/plain;escaping=values", "U__la_2e_bel", "# TYPE U__n_e4____2e_1 untyped\nU__n_e4____2e_1{U__la_2e_bel=\"1\"} 1e+22 9\n");
+    expect("text/plain;escaping=dots", "la_dot_bel",
+           "# TYPE n_____dot_1 untyped\nn_____dot_1{la_dot_bel=\"1\"} 1e+22 9\n");
+    expect("text/plain;escaping=values", "U__la_2e_bel",
+           "# TYPE U__n_e4____2e_1 untyped\nU__n_e4____2e_1{U__la_2e_bel=\"1\"} 1e+22 9\n");
     expect("text/plain;version=0.0.4;escaping=allow-utf-8", "\"la.bel\"",
            "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
 }
@@ -72,7 +84,9 @@ static void protobuf_has_native_histograms(void **state)
     struct err err = { 0 };
     enum expfmt_entry entry;
     size_t series = 0, natives = 0;
-    write(&body, "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;escaping=allow-utf-8");
+    write(&body, "application/"
+                 "vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;"
+                 "escaping=allow-utf-8");
     expfmt_parser_init(&p, EXPFMT_SYNTAX_PROTOBUF, buf_view(&body));
     expfmt_parser_native(&p, true, false);
     while (expfmt_next(&p, &entry, &err) && entry != EXPFMT_END) {
@@ -98,15 +112,19 @@ static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **stat
         enum expfmt_escaping escaping;
         const char *text;
     } cases[] = {
-        { EXPFMT_UNDERSCORES, "# TYPE _2:__ histogram\n_2:___bucket{le=\"+Inf\"} 0 1\n_2:___sum 0 1\n_2:___count 0 1\n" },
-        { EXPFMT_UTF8, "# TYPE \"12:\\\"\xc5\xa1\" histogram\n{\"12:\\\"\xc5\xa1_bucket\",le=\"+Inf\"} 0 1\n{\"12:\\\"\xc5\xa1_sum\"} 0 1\n"
-                       "{\"12:\\\"\xc5\xa1_count\"} 0 1\n" },
+        { EXPFMT_UNDERSCORES, "# TYPE _2:__ histogram\n_2:___bucket{le=\"+Inf\"} 0 1\n_2:___sum 0 "
+                              "1\n_2:___count 0 1\n" },
+        { EXPFMT_UTF8,
+          "# TYPE \"12:\\\"\xc5\xa1\" histogram\n{\"12:\\\"\xc5\xa1_bucket\",le=\"+Inf\"} 0 "
+          "1\n{\"12:\\\"\xc5\xa1_sum\"} 0 1\n"
+          "{\"12:\\\"\xc5\xa1_count\"} 0 1\n" },
     };
     const struct float_histogram empty = { .schema = HISTOGRAM_SCHEMA_CUSTOM };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf out = { 0 };
         struct expfmt_samples w = { .out = &out, .choice.escaping = cases[i].escaping };
-        expfmt_samples_put(&w, &(struct expfmt_sample){ .name = STR("12:\"\xc5\xa1"), .t = 1, .h = &empty });
+        expfmt_samples_put(
+            &w, &(struct expfmt_sample){ .name = STR("12:\"\xc5\xa1"), .t = 1, .h = &empty });
         expfmt_samples_end(&w);
         assert_string_equal(out.p, cases[i].text);
         buf_deinit(&out);
@@ -118,8 +136,13 @@ static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **stat
 static void protobuf_has_the_fields_of_its_schema(void **state)
 {
     (void)state;
-    const struct float_histogram both = { .schema = 2, .count = 9, .sum = -3, .zero_threshold = 0.25, .zero_count = 4,
-                                          .positive = { custom, 2, buckets, 2 }, .negative = { one, 1, few, 1 } };
+    const struct float_histogram both = { .schema = 2,
+                                          .count = 9,
+                                          .sum = -3,
+                                          .zero_threshold = 0.25,
+                                          .zero_count = 4,
+                                          .positive = { custom, 2, buckets, 2 },
+                                          .negative = { one, 1, few, 1 } };
     const struct expfmt_sample samples[] = {
         { STR_INIT("a.b"), { dotted, 1 }, 5, 1.5, NULL },
         { STR_INIT("a.b"), { NULL, 0 }, 6, 2.5, NULL },
@@ -135,11 +158,16 @@ static void protobuf_has_the_fields_of_its_schema(void **state)
     expfmt_samples_end(&w);
     expfmt_samples_end(&w);
     const struct str families[] = {
-        pb_literal(&a, "{1'a_b' 3=3 4{1{1'la_bel' 2'1'} 5{1#%llu} 6=5} 4{5{1#%llu} 6=6}}", F(1.5), F(2.5)),
-        pb_literal(&a, "{1'a_b' 3=4 4{7{2#%llu 4#%llu 5=4 6#%llu 8#%llu 9{1=1 2=1} 11#%llu 12{1=0 2=1} 12{1=2 2=1} 14#%llu 14#%llu} 6=7}}",
+        pb_literal(&a, "{1'a_b' 3=3 4{1{1'la_bel' 2'1'} 5{1#%llu} 6=5} 4{5{1#%llu} 6=6}}", F(1.5),
+                   F(2.5)),
+        pb_literal(&a,
+                   "{1'a_b' 3=4 4{7{2#%llu 4#%llu 5=4 6#%llu 8#%llu 9{1=1 2=1} 11#%llu 12{1=0 2=1} "
+                   "12{1=2 2=1} 14#%llu 14#%llu} 6=7}}",
                    F(-3), F(9), F(0.25), F(4), F(1.5), F(2), F(3)),
-        pb_literal(&a, "{1'c' 3=5 4{7{2#%llu 4#%llu 3{2#%llu 4#%llu} 3{2#%llu 4#%llu} 3{2#%llu 4#%llu}} 6=8}}", F(7.5), F(6), F(0.5),
-                   F(2), F(1), F(2), F(2), F(5)),
+        pb_literal(
+            &a,
+            "{1'c' 3=5 4{7{2#%llu 4#%llu 3{2#%llu 4#%llu} 3{2#%llu 4#%llu} 3{2#%llu 4#%llu}} 6=8}}",
+            F(7.5), F(6), F(0.5), F(2), F(1), F(2), F(2), F(5)),
     };
     assert_true(str_eq(buf_view(&out), arena_concat(&a, families, ARRAY_LEN(families))));
     arena_deinit(&a);

@@ -1,9 +1,9 @@
 /* The registry as text: order, escaping, numbers, histograms; and which format a client gets. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "expfmt/write.h"
 
@@ -17,8 +17,10 @@ struct stats {
 
 static const double bounds[] = { 0.005, 1, 2.5 };
 static const struct metric_desc rows[] = {
-    METRIC(GAUGE, struct stats, pending, "x_silences", "Silences by \"state\".\nTwo \\ lines.", "state=pending"),
-    METRIC(GAUGE, struct stats, active, "x_silences", "Silences by \"state\".\nTwo \\ lines.", "state=active"),
+    METRIC(GAUGE, struct stats, pending, "x_silences", "Silences by \"state\".\nTwo \\ lines.",
+           "state=pending"),
+    METRIC(GAUGE, struct stats, active, "x_silences", "Silences by \"state\".\nTwo \\ lines.",
+           "state=active"),
     METRIC(COUNTER, struct stats, requests, "x_requests_total", "Requests."),
     METRIC(COUNTER, struct stats, odd, "x_odd", "A counter of an odd name."),
     METRIC(FCOUNTER, struct stats, seconds, "x_seconds_total", ""),
@@ -64,7 +66,8 @@ static void fill(struct fixture *f)
     histogram_observe(&f->stats.latency, 2);
     histogram_observe(&f->stats.latency, 7);
     histogram_observe(&f->stats.gc, 0.5);
-    const struct str one[] = { STR_INIT("b"), STR_INIT("q\"\\\n") }, two[] = { STR_INIT("a"), STR_INIT("x") },
+    const struct str one[] = { STR_INIT("b"), STR_INIT("q\"\\\n") },
+                     two[] = { STR_INIT("a"), STR_INIT("x") },
                      three[] = { STR_INIT("c"), STR_INIT("a") };
     counter_add(metric_vec_counter(f->stats.sent, one), 1);
     counter_add(metric_vec_counter(f->stats.sent, two), 2);
@@ -132,13 +135,15 @@ static void the_client_chooses_the_format(void **state)
         const char *content_type;
     } cases[] = {
         { "", EXPFMT_TEXT_0_0_4, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
-        { "*/*", EXPFMT_TEXT_0_0_4, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
-        { "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1", EXPFMT_TEXT_0_0_4,
+        { "*/*", EXPFMT_TEXT_0_0_4,
           "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
+        { "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1",
+          EXPFMT_TEXT_0_0_4, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
         { "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6, "
           "text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,text/plain;version=0.0.4;q=0.3",
           EXPFMT_TEXT_0_0_4, "text/plain; version=0.0.4; charset=utf-8; escaping=allow-utf-8" },
-        { ";;,=,q=;q=x", EXPFMT_TEXT_0_0_4, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
+        { ";;,=,q=;q=x", EXPFMT_TEXT_0_0_4,
+          "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct expfmt_choice choice = expfmt_negotiate(str_c(cases[i].accept));
@@ -166,8 +171,10 @@ static void fewer_labels_come_first_and_a_summary_has_its_quantiles(void **state
     metric_registry_add(registry, mixed, ARRAY_LEN(mixed), &stats, NULL, NULL);
     expfmt_write(&out, registry);
     assert_string_equal(out.p, "# HELP g G.\n# TYPE g gauge\n"
-                               "g{z=\"z\"} 0\ng{y=\"z\"} 0\ng{a=\"a\",b=\"z\"} 0\ng{a=\"ab\",b=\"c\"} 0\ng{a=\"a\",b=\"z\",c=\"x\"} 0\n"
-                               "# HELP s S.\n# TYPE s summary\ns{quantile=\"0.5\"} NaN\ns{quantile=\"0.99\"} NaN\ns_sum 0\ns_count 0\n");
+                               "g{z=\"z\"} 0\ng{y=\"z\"} 0\ng{a=\"a\",b=\"z\"} "
+                               "0\ng{a=\"ab\",b=\"c\"} 0\ng{a=\"a\",b=\"z\",c=\"x\"} 0\n"
+                               "# HELP s S.\n# TYPE s summary\ns{quantile=\"0.5\"} "
+                               "NaN\ns{quantile=\"0.99\"} NaN\ns_sum 0\ns_count 0\n");
     metric_registry_free(registry);
     metric_stats_deinit(mixed, ARRAY_LEN(mixed), &stats);
     buf_deinit(&out);

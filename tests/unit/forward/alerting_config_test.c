@@ -25,8 +25,8 @@ static void alerting(void)
     w.b.arena = scenario_arena();
     if (!yaml_parse(&w.doc, scenario_word(1), &err) ||
         !bind_document(&w.b, &alerting_config_bind, w.doc.root, &w.c, &err) ||
-        !alerting_config_finish(&w.c, scenario_has("legacy-names") ? NAMES_LEGACY : NAMES_UTF8, STR("/etc"),
-                                scenario_arena(), &err))
+        !alerting_config_finish(&w.c, scenario_has("legacy-names") ? NAMES_LEGACY : NAMES_UTF8,
+                                STR("/etc"), scenario_arena(), &err))
         scenario_say_err(&err);
 }
 
@@ -50,10 +50,11 @@ static void places(void)
         size_t count = 0;
         for (struct str rest = scenario_word(n + 1), one; str_split(&rest, ';', &one);)
             sets[count++] = scenario_labels(one);
-        groups[n] = target_group_new(&(struct target_group){ .source = arena_printf(scenario_arena(), "%zu", n),
-                                                             .labels = sets[0],
-                                                             .targets = sets + 1,
-                                                             .targets_count = count - 1 });
+        groups[n] = target_group_new(
+            &(struct target_group){ .source = arena_printf(scenario_arena(), "%zu", n),
+                                    .labels = sets[0],
+                                    .targets = sets + 1,
+                                    .targets_count = count - 1 });
     }
     const struct target_set *set = target_set_new(groups, n);
     forward_places(w.c.alertmanagers, set, scenario_arena(), &found, &err);
@@ -74,13 +75,15 @@ static void tell(void)
     struct alert_spec alerts[4], kept[4];
     size_t n = 0;
     for (; scenario_word(n + 1).n; n++)
-        alerts[n] = (struct alert_spec){ .labels = scenario_labels(scenario_word(n + 1)),
-                                         .annotations = scenario_labels(scenario_option("annotations")),
-                                         .generator_url = scenario_option("url"),
-                                         .starts_at = { (int64_t)n, 0 },
-                                         .ends_at = { 9, 0 } };
-    n = forward_relabel(w.c.alert_relabel, w.c.alert_relabel_count, scenario_labels(scenario_option("external")),
-                        scenario_arena(), alerts, n, kept);
+        alerts[n] =
+            (struct alert_spec){ .labels = scenario_labels(scenario_word(n + 1)),
+                                 .annotations = scenario_labels(scenario_option("annotations")),
+                                 .generator_url = scenario_option("url"),
+                                 .starts_at = { (int64_t)n, 0 },
+                                 .ends_at = { 9, 0 } };
+    n = forward_relabel(w.c.alert_relabel, w.c.alert_relabel_count,
+                        scenario_labels(scenario_option("external")), scenario_arena(), alerts, n,
+                        kept);
     for (size_t i = 0; i < n; i++) {
         struct forward_text *t = forward_text_new(&kept[i]);
         scenario_say("%.*s", (int)t->n, t->p);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "forward/forward.h"
@@ -21,7 +21,10 @@ static void external_labels_are_added_and_the_replica_dropped(void **state)
 {
     struct arena a;
     struct err err;
-    struct relabel_rule drop = { .regex_text = STR("replica"), .has_regex = true, .action_text = STR("labeldrop"), .has_action = true };
+    struct relabel_rule drop = { .regex_text = STR("replica"),
+                                 .has_regex = true,
+                                 .action_text = STR("labeldrop"),
+                                 .has_action = true };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(relabel_rule_prepare(&drop, NAMES_UTF8, &err));
@@ -29,7 +32,8 @@ static void external_labels_are_added_and_the_replica_dropped(void **state)
     struct alert_spec out[1];
     struct labels external = PAIRS(&a, "replica", "r1", "zone", "z", "cluster", "c");
     assert_int_equal(forward_relabel(&drop, 1, external, &a, &alert, 1, out), 1);
-    assert_true(labels_eq(out[0].labels, PAIRS(&a, "alertname", "X", "zone", "own", "cluster", "c")));
+    assert_true(
+        labels_eq(out[0].labels, PAIRS(&a, "alertname", "X", "zone", "own", "cluster", "c")));
     relabel_rule_deinit(&drop);
     arena_deinit(&a);
 }
@@ -37,7 +41,8 @@ static void external_labels_are_added_and_the_replica_dropped(void **state)
 static struct forward_text *text(const char *name)
 {
     const struct label l = { STR("alertname"), str_c(name) };
-    return forward_text_new(&(struct alert_spec){ .labels = { &l, 1 }, .starts_at = { 1, 5000000 }, .ends_at = { 2, 0 } });
+    return forward_text_new(&(struct alert_spec){
+        .labels = { &l, 1 }, .starts_at = { 1, 5000000 }, .ends_at = { 2, 0 } });
 }
 
 static void a_full_queue_drops_the_oldest(void **state)
@@ -52,8 +57,10 @@ static void a_full_queue_drops_the_oldest(void **state)
     assert_int_equal(forward_queue_add(&q, t, 2), 0);
     assert_int_equal(forward_queue_add(&q, t + 2, 2), 1);
     assert_int_equal(forward_queue_take(&q, 1, &body), 1);
-    assert_string_equal(body.p, "[{\"endsAt\":\"1970-01-01T00:00:02.000Z\",\"startsAt\":\"1970-01-01T00:00:01.005Z\","
-                                "\"labels\":{\"alertname\":\"b\"}}]");
+    assert_string_equal(
+        body.p,
+        "[{\"endsAt\":\"1970-01-01T00:00:02.000Z\",\"startsAt\":\"1970-01-01T00:00:01.005Z\","
+        "\"labels\":{\"alertname\":\"b\"}}]");
     assert_int_equal(forward_queue_add(&q, t, 5), 4); /* two that waited, and two that never will */
     assert_int_equal(q.n, 3);
     forward_queue_deinit(&q);
@@ -69,11 +76,16 @@ static void places_are_urls_each_once(void **state)
     struct forward_places places;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    const struct labels targets[] = { PAIRS(&a, "__address__", "h1:9093"), PAIRS(&a, "__address__", "h2:9093"),
+    const struct labels targets[] = { PAIRS(&a, "__address__", "h1:9093"),
+                                      PAIRS(&a, "__address__", "h2:9093"),
                                       PAIRS(&a, "__address__", "h1:9093") };
-    const struct target_group group = { .source = STR("0"), .targets = targets, .targets_count = 3,
+    const struct target_group group = { .source = STR("0"),
+                                        .targets = targets,
+                                        .targets_count = 3,
                                         .labels = PAIRS(&a, "__scheme__", "https") };
-    const struct alertmanager_config c = { .scheme = STR("http"), .path_prefix = STR("/x/"), .api_version = STR("v2") };
+    const struct alertmanager_config c = { .scheme = STR("http"),
+                                           .path_prefix = STR("/x/"),
+                                           .api_version = STR("v2") };
     const struct target_group *made = target_group_new(&group);
     const struct target_set *set = target_set_new(&made, 1);
     forward_places(&c, set, &a, &places, &err);
@@ -99,7 +111,8 @@ static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
         size_t oldest = 0, next = 0; /* numbers of texts, which come in turn */
         for (size_t step = 0; step < 60; step++) {
             const size_t added = rng_u64(&rng) % (2 + step / 3), most = rng_u64(&rng) % 5;
-            const size_t dropped = next + added - oldest > capacity ? next + added - oldest - capacity : 0;
+            const size_t dropped =
+                next + added - oldest > capacity ? next + added - oldest - capacity : 0;
             assert_int_equal(forward_queue_add(&q, t + next % TEXTS, added), dropped);
             next += added;
             oldest += dropped;
@@ -107,7 +120,8 @@ static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
             buf_reset(&body);
             buf_reset(&want);
             for (size_t i = 0; i < taken; i++, oldest++)
-                buf_printf(&want, "%c%.*s", i ? ',' : '[', (int)t[oldest % TEXTS]->n, t[oldest % TEXTS]->p);
+                buf_printf(&want, "%c%.*s", i ? ',' : '[', (int)t[oldest % TEXTS]->n,
+                           t[oldest % TEXTS]->p);
             buf_c(&want, taken ? "]" : "[]");
             assert_int_equal(forward_queue_take(&q, most, &body), taken);
             assert_string_equal(body.p, want.p);

@@ -25,12 +25,14 @@ static bool keep(void *arg, const struct encoded_chunk *e, struct err *err)
     struct chunks *c = arg;
     (void)err;
     c->v[c->n] = (struct store_chunk){ .mint = e->mint, .maxt = e->maxt };
-    c->v[c->n++].parts[STORE_RAW] = (struct aggr_part){ e->encoding, arena_str(&c->arena, e->bytes) };
+    c->v[c->n++].parts[STORE_RAW] =
+        (struct aggr_part){ e->encoding, arena_str(&c->arena, e->bytes) };
     return true;
 }
 
 /* A sample every step seconds, but not from gap to gap_end; the value is base + the time. */
-static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_t gap, int64_t gap_end, double base)
+static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_t gap,
+                int64_t gap_end, double base)
 {
     struct raw_samples s = { 0 };
     struct err err;
@@ -47,7 +49,8 @@ static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_
 
 static void a_replica_is_followed_until_it_is_silent(void **state)
 {
-    static const int64_t want[] = { 10, 20, 30, 40, 50, 60, 70, 92, 102, 112, 122, 132, 142, 152, 162, 172, 182, 192 };
+    static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
+                                    112, 122, 132, 142, 152, 162, 172, 182, 192 };
     struct chunks c = { 0 };
     struct columns out = { 0 };
     struct err err;
@@ -73,7 +76,8 @@ static void the_end_of_a_series_stays_a_marker(void **state)
     arena_init(&c.arena, ARENA_NO_LIMIT);
     for (int64_t late = 0; late < 2; late++) {
         struct raw_sample v[] = { { .t = late }, { .t = 10000 + late, .v = STALE_NAN_BITS } };
-        assert_true(raw_encode(&(struct raw_samples){ .v = v, .n = 2 }, (struct raw_limits){ 0 }, keep, &c, &err));
+        assert_true(raw_encode(&(struct raw_samples){ .v = v, .n = 2 }, (struct raw_limits){ 0 },
+                               keep, &c, &err));
     }
     const struct view_series s = { .v = c.v, .n = c.n, .maxt = 1000000, .dedup = true };
     assert_true(view_series_read(&s, 0, 1000000, &out, &err));
@@ -91,7 +95,9 @@ static void counters_do_not_fall_when_replicas_change(void **state)
     arena_init(&c.arena, ARENA_NO_LIMIT);
     add(&c, 10, 70, 10, 1000, 1000, 500);
     add(&c, 12, 192, 10, 1000, 1000, 0);
-    const struct view_series s = { .v = c.v, .n = c.n, .wish = WISH_COUNTER, .maxt = 1000000, .dedup = true, .is_counter = true };
+    const struct view_series s = {
+        .v = c.v, .n = c.n, .wish = WISH_COUNTER, .maxt = 1000000, .dedup = true, .is_counter = true
+    };
     assert_true(view_series_read(&s, 0, 1000000, &out, &err));
     assert_true(out.n > 15);
     for (size_t i = 1; i < out.n; i++)
@@ -113,15 +119,22 @@ static void assert_spliced(const char *a, const char *b, const char *want)
         struct raw_samples s = { 0 };
         struct str rest = str_c(i ? b : a), time, value;
         int64_t t, v;
-        while (rest.n && str_split(&rest, ' ', &value) && str_split(&value, '=', &time) && num_parse_i64(time, 10, &t))
-            raw_samples_push(&s, &(struct raw_sample){ .t = t * 1000, .v = f64_bits(num_parse_i64(value, 10, &v) ? (double)v : stale_nan()) });
+        while (rest.n && str_split(&rest, ' ', &value) && str_split(&value, '=', &time) &&
+               num_parse_i64(time, 10, &t))
+            raw_samples_push(
+                &s, &(struct raw_sample){
+                        .t = t * 1000,
+                        .v = f64_bits(num_parse_i64(value, 10, &v) ? (double)v : stale_nan()) });
         assert_true(raw_encode(&s, (struct raw_limits){ 0 }, keep, &c, &err));
         raw_samples_deinit(&s);
-        replicas[i] = (struct view_series){ .v = &c.v[i], .n = 1, .wish = WISH_COUNTER, .maxt = INT64_MAX, .is_counter = true };
+        replicas[i] = (struct view_series){
+            .v = &c.v[i], .n = 1, .wish = WISH_COUNTER, .maxt = INT64_MAX, .is_counter = true
+        };
     }
     assert_true(view_replicas_read(replicas, 2, 0, INT64_MAX, &out, &err));
     for (size_t i = 0; i < out.n; i++)
-        buf_printf(&got, is_stale_nan(out.v[i]) ? " %g=x" : " %g=%g", (double)out.t[i] / 1000, out.v[i]);
+        buf_printf(&got, is_stale_nan(out.v[i]) ? " %g=x" : " %g=%g", (double)out.t[i] / 1000,
+                   out.v[i]);
     assert_string_equal(got.p + 1, want);
     buf_deinit(&got);
     columns_deinit(&out);
@@ -131,7 +144,8 @@ static void assert_spliced(const char *a, const char *b, const char *want)
 static void by_interval_one_missed_sample_is_filled(void **state)
 {
     (void)state;
-    assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52", "10=10 20=20 32=32 40=40 50=50");
+    assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52",
+                   "10=10 20=20 32=32 40=40 50=50");
     assert_spliced("10=10 20=20 30=x 40=40", "12=12 22=22 32=32 42=42", "10=10 20=20 32=32 42=42");
     assert_spliced("10=10 20=20 30=x", "12=12 22=22 32=x", "10=10 20=20 30=x");
     assert_spliced("60=1 120=2 180=3", "70=1 130=2 190=3", "60=1 120=2 180=3");
@@ -189,7 +203,8 @@ static void chunk(void)
     static const char *const parts[STORE_PARTS] = { "", "count", "sum", "min", "max", "counter" };
     struct store_chunk *c = &given[replicas_count - 1].v[given[replicas_count - 1].n++];
     for (size_t i = STORE_PARTS; i-- > 0;) {
-        const struct encoded_chunk e = chunk_of_text(i ? scenario_option(parts[i]) : scenario_word(1));
+        const struct encoded_chunk e =
+            chunk_of_text(i ? scenario_option(parts[i]) : scenario_word(1));
         c->parts[i] = (struct aggr_part){ e.encoding, e.bytes };
         c->mint = e.encoding ? e.mint : c->mint;
         c->maxt = e.encoding ? e.maxt : c->maxt;
@@ -214,12 +229,16 @@ static void read_samples(void)
                                      !scenario_has("one-lane"),
                                      wish == WISH_COUNTER };
     columns_push(&out, INT64_MAX, 7);
-    if (str_eq(scenario_word(0), STR("read")) ? view_series_read(v, mint, maxt, &out, &err)
-                                              : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
+    if (str_eq(scenario_word(0), STR("read"))
+            ? view_series_read(v, mint, maxt, &out, &err)
+            : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
         assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
-        scenario_say("%s",
-                     columns_as_text(&(struct columns){
-                         .t = out.t + 1, .v = out.v + 1, .n = out.n - 1, .ht = out.ht, .h = out.h, .hn = out.hn }));
+        scenario_say("%s", columns_as_text(&(struct columns){ .t = out.t + 1,
+                                                              .v = out.v + 1,
+                                                              .n = out.n - 1,
+                                                              .ht = out.ht,
+                                                              .h = out.h,
+                                                              .hn = out.hn }));
     } else {
         scenario_say_err(&err);
     }
@@ -229,7 +248,8 @@ static void read_samples(void)
 /* wants FUNCTION [--range=]: of chunks of up to an hour */
 static void wants(void)
 {
-    scenario_say("aggregates %#x, of %lld ms at most", view_aggregates(view_wish_of(scenario_word(1))),
+    scenario_say("aggregates %#x, of %lld ms at most",
+                 view_aggregates(view_wish_of(scenario_word(1))),
                  (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
 }
 

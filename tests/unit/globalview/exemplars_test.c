@@ -36,8 +36,8 @@ static size_t read_sets(struct matchers *sets)
     size_t n = 0;
     struct err err;
     for (; scenario_word(n + 1).n; n++)
-        assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_word(n + 1), &sets[n],
-                                   &(struct matcher_notice){ 0 }, &err));
+        assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_word(n + 1),
+                                   &sets[n], &(struct matcher_notice){ 0 }, &err));
     return n;
 }
 
@@ -66,13 +66,17 @@ static void exemplars(void)
 /* Without members that are empty, 0 or never. */
 static void say_json(struct buf *json)
 {
-    static const char *const zeros[] = { ":\"\",", ":0,", ":{},", ":[],", ":\"0001-01-01T00:00:00Z\",", ":\"WARN\"," };
+    static const char *const zeros[] = {
+        ":\"\",", ":0,", ":{},", ":[],", ":\"0001-01-01T00:00:00Z\",", ":\"WARN\","
+    };
     struct buf out = { 0 };
     for (size_t i = 0; i < json->n; i++) {
         buf_byte(&out, json->p[i]);
         for (size_t k = 0; k < ARRAY_LEN(zeros); k++)
             if (str_ends(buf_view(&out), str_c(zeros[k])))
-                buf_truncate(&out, str_rfind_byte(str_sub(buf_view(&out), 0, out.n - strlen(zeros[k]) - 1), '"'));
+                buf_truncate(
+                    &out,
+                    str_rfind_byte(str_sub(buf_view(&out), 0, out.n - strlen(zeros[k]) - 1), '"'));
     }
     scenario_say("%s", out.p);
     buf_deinit(&out);
@@ -85,7 +89,8 @@ static void answer(void)
     const struct str verb = scenario_word(0);
     struct matchers sets[2];
     const struct view_rules_filter filter = {
-        list_of("without"), list_of("names"), list_of("groups"), list_of("files"), sets, read_sets(sets)
+        list_of("without"), list_of("names"), list_of("groups"), list_of("files"), sets,
+        read_sets(sets)
     };
     struct buf json = { 0 };
     struct json_writer w;
@@ -93,9 +98,11 @@ static void answer(void)
     if (str_eq(verb, STR("targets")))
         view_targets_write(scenario_arena(), messages, messages_count, &filter.replica_labels, &w);
     else if (str_eq(verb, STR("metadata")))
-        view_metadata_write(scenario_arena(), messages, messages_count, scenario_number("limit", -1), &w);
+        view_metadata_write(scenario_arena(), messages, messages_count,
+                            scenario_number("limit", -1), &w);
     else
-        view_rules_write(scenario_arena(), messages, messages_count, &filter, str_eq(verb, STR("alerts")), &w);
+        view_rules_write(scenario_arena(), messages, messages_count, &filter,
+                         str_eq(verb, STR("alerts")), &w);
     say_json(&json);
 }
 
@@ -110,7 +117,8 @@ int main(void)
         { "metadata", answer },
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/globalview/exemplars.scn", "tests/unit/globalview/rules.scn",
+    static const char *const paths[] = { "tests/unit/globalview/exemplars.scn",
+                                         "tests/unit/globalview/rules.scn",
                                          "tests/unit/globalview/targets.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths);
 }

@@ -15,7 +15,8 @@ static void targets(void)
     const struct str patterns[] = { scenario_word(1), scenario_word(2) };
     struct str_list found = { &STR("before"), 1 };
     struct err err;
-    if (!listed_targets(site.fs, scenario_arena(), &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
+    if (!listed_targets(site.fs, scenario_arena(),
+                        &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
         scenario_say_err(&err);
     say_list("", &found);
 }
@@ -24,7 +25,8 @@ static void targets(void)
 static void endpoints(void)
 {
     const struct listed_files f = { .fs = site.fs,
-                                    .config = scenario_more().n ? scenario_more() : scenario_word(1),
+                                    .config =
+                                        scenario_more().n ? scenario_more() : scenario_word(1),
                                     .config_file = scenario_option("file") };
     struct str_list found = { 0 }, strict = { 0 };
     struct err err;

@@ -34,7 +34,8 @@ static void add(struct seen *s, const char *replica, const char *groups)
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
-    if (!store_topic_send(TOPIC_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups), (struct labels){ &l, 1 }, hear, s, &err))
+    if (!store_topic_send(TOPIC_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups),
+                          (struct labels){ &l, 1 }, hear, s, &err))
         fail_msg("%s", err.text);
 }
 
@@ -48,8 +49,10 @@ static const char *write(struct seen *s, const struct view_rules_filter *filter,
     return s->out.p;
 }
 
-#define HEAD "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"evaluationTime\":0,\"lastEvaluation\":\"0001-01-01T00:00:00Z\"," \
-             "\"partialResponseStrategy\":\"ABORT\",\"limit\":0,\"rules\":["
+#define HEAD                                                                                       \
+    "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"evaluationTime\":0,\"lastEvaluation\":"       \
+    "\"0001-01-01T00:00:00Z\","                                                                    \
+    "\"partialResponseStrategy\":\"ABORT\",\"limit\":0,\"rules\":["
 
 static void replicas_are_one(void **state)
 {
@@ -58,11 +61,15 @@ static void replicas_are_one(void **state)
     struct seen s = { 0 };
     (void)state;
     arena_init(&s.arena, ARENA_NO_LIMIT);
-    const char *group = "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"rules\":[{\"name\":\"r\",\"query\":\"1\",\"health\":\"ok\",\"type\":\"recording\"}]}";
+    const char *group = "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"rules\":[{\"name\":\"r\","
+                        "\"query\":\"1\",\"health\":\"ok\",\"type\":\"recording\"}]}";
     add(&s, "b", group);
     add(&s, "a", group);
-    assert_string_equal(write(&s, &joined, false), "{\"groups\":[" HEAD "{\"name\":\"r\",\"query\":\"1\",\"labels\":{},\"health\":\"ok\",\"evaluationTime\":0,"
-                                                   "\"lastEvaluation\":\"0001-01-01T00:00:00Z\",\"type\":\"recording\"}]}]}");
+    assert_string_equal(
+        write(&s, &joined, false),
+        "{\"groups\":[" HEAD
+        "{\"name\":\"r\",\"query\":\"1\",\"labels\":{},\"health\":\"ok\",\"evaluationTime\":0,"
+        "\"lastEvaluation\":\"0001-01-01T00:00:00Z\",\"type\":\"recording\"}]}]}");
     assert_true(str_contains(str_c(write(&s, &apart, false)), STR("{\"replica\":\"a\"}")));
     assert_true(str_contains(str_c(write(&s, &apart, false)), STR("{\"replica\":\"b\"}")));
     buf_deinit(&s.out);
@@ -72,13 +79,18 @@ static void replicas_are_one(void **state)
 static void the_one_that_fires_stays(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") }, names[] = { STR_INIT("Other") };
-    const struct view_rules_filter joined = { .replica_labels = { own, 1 } }, other = { .names = { names, 1 } };
+    const struct view_rules_filter joined = { .replica_labels = { own, 1 } },
+                                   other = { .names = { names, 1 } };
     struct seen s = { 0 };
     (void)state;
     arena_init(&s.arena, ARENA_NO_LIMIT);
-    add(&s, "a", "{\"name\":\"g\",\"rules\":[{\"state\":\"pending\",\"name\":\"A\",\"alerts\":[{\"value\":\"1\",\"state\":\"pending\"}],\"type\":\"alerting\"}]}");
-    add(&s, "b", "{\"name\":\"g\",\"rules\":[{\"state\":\"firing\",\"name\":\"A\",\"alerts\":[{\"value\":\"2\",\"state\":\"firing\"}],\"type\":\"alerting\"}]},"
-                 "{\"name\":\"empty\",\"rules\":[]}");
+    add(&s, "a",
+        "{\"name\":\"g\",\"rules\":[{\"state\":\"pending\",\"name\":\"A\",\"alerts\":[{\"value\":"
+        "\"1\",\"state\":\"pending\"}],\"type\":\"alerting\"}]}");
+    add(&s, "b",
+        "{\"name\":\"g\",\"rules\":[{\"state\":\"firing\",\"name\":\"A\",\"alerts\":[{\"value\":"
+        "\"2\",\"state\":\"firing\"}],\"type\":\"alerting\"}]},"
+        "{\"name\":\"empty\",\"rules\":[]}");
     assert_true(str_contains(str_c(write(&s, &joined, true)), STR("\"value\":\"2\"")));
     assert_false(str_contains(str_c(write(&s, &joined, true)), STR("\"value\":\"1\"")));
     assert_true(str_contains(str_c(write(&s, &joined, false)), STR("\"empty\"")));
@@ -93,7 +105,9 @@ static void damaged_messages_hurt_nobody(void **state)
     struct seen s = { 0 };
     (void)state;
     arena_init(&s.arena, ARENA_NO_LIMIT);
-    add(&s, "a", "{\"name\":\"g\",\"file\":\"f\",\"rules\":[{\"name\":\"A\",\"lastEvaluation\":\"2025-03-15T16:00:01.5Z\",\"alerts\":[{\"labels\":{\"a\":\"b\"}}],\"type\":\"alerting\"}]}");
+    add(&s, "a",
+        "{\"name\":\"g\",\"file\":\"f\",\"rules\":[{\"name\":\"A\",\"lastEvaluation\":\"2025-03-"
+        "15T16:00:01.5Z\",\"alerts\":[{\"labels\":{\"a\":\"b\"}}],\"type\":\"alerting\"}]}");
     const struct str whole = s.groups[0];
     struct buf odd = { 0 };
     pb_write_f64(&odd, 4, NAN);
@@ -110,6 +124,8 @@ static void damaged_messages_hurt_nobody(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(replicas_are_one), cmocka_unit_test(the_one_that_fires_stays), cmocka_unit_test(damaged_messages_hurt_nobody) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(replicas_are_one),
+                                        cmocka_unit_test(the_one_that_fires_stays),
+                                        cmocka_unit_test(damaged_messages_hurt_nobody) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -60,12 +60,20 @@ static void the_target_that_is_down_stays_and_of_those_the_newest(void **state)
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_TARGETS, "a", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, TOPIC_TARGETS, "b", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, TOPIC_TARGETS, "c", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
+    add(&s, TOPIC_TARGETS, "a",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],"
+        "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    add(&s, TOPIC_TARGETS, "b",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],"
+        "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    add(&s, TOPIC_TARGETS, "c",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},"
+        "\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
     view_targets_write(&s.arena, s.messages, s.n, &replica, &s.w);
-    end(&s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":\"\",\"scrapeUrl\":\"u\",\"globalUrl\":\"\",\"lastError\":\"\","
-            "\"lastScrape\":\"2025-03-15T16:00:01Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    end(&s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":"
+            "\"\",\"scrapeUrl\":\"u\",\"globalUrl\":\"\",\"lastError\":\"\","
+            "\"lastScrape\":\"2025-03-15T16:00:01Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}]"
+            ",\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
 }
 
 static void what_is_said_of_a_metric_is_there_once(void **state)
@@ -73,10 +81,14 @@ static void what_is_said_of_a_metric_is_there_once(void **state)
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_METADATA, "a", "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
-    add(&s, TOPIC_METADATA, "b", "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":\"i\",\"unit\":\"\"}],\"x\":[{\"type\":\"info\",\"help\":\"\",\"unit\":\"s\"}]}");
+    add(&s, TOPIC_METADATA, "a",
+        "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
+    add(&s, TOPIC_METADATA, "b",
+        "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":"
+        "\"i\",\"unit\":\"\"}],\"x\":[{\"type\":\"info\",\"help\":\"\",\"unit\":\"s\"}]}");
     view_metadata_write(&s.arena, s.messages, s.n, 1, &s.w);
-    end(&s, "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":\"i\",\"unit\":\"\"}]}");
+    end(&s, "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\","
+            "\"help\":\"i\",\"unit\":\"\"}]}");
 }
 
 static void damaged_messages_hurt_nobody(void **state)
@@ -85,7 +97,9 @@ static void damaged_messages_hurt_nobody(void **state)
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_TARGETS, "a", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"lastScrape\":\"2025-03-15T16:00:01.5Z\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":null}");
+    add(&s, TOPIC_TARGETS, "a",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"lastScrape\":\"2025-03-15T16:00:01.5Z\","
+        "\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":null}");
     const struct str whole = s.messages[0];
     for (size_t cut = 0; cut < whole.n; cut++) {
         const struct str part = str_sub(whole, 0, cut);
@@ -98,7 +112,8 @@ static void damaged_messages_hurt_nobody(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(the_target_that_is_down_stays_and_of_those_the_newest),
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+                                            the_target_that_is_down_stays_and_of_those_the_newest),
                                         cmocka_unit_test(what_is_said_of_a_metric_is_there_once),
                                         cmocka_unit_test(damaged_messages_hurt_nobody) };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,9 +1,9 @@
 /* Replicas with stores of alerts, connected by queues: what one has, all get, and nothing is sent without need. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/map.h"
@@ -55,7 +55,8 @@ static void bucket_hashes(void *arg, wall_ms t, uint64_t out[ALERT_SYNC_BUCKETS]
         if (counted(e))
             out[e->fp >> 56] ^= alert_sync_mix(e->fp, resolved(e));
 }
-static void bucket_list(void *arg, wall_ms t, unsigned bucket, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void bucket_list(void *arg, wall_ms t, unsigned bucket,
+                        void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct replica_side *r = arg;
     struct alert_sync_entry *e;
@@ -64,7 +65,8 @@ static void bucket_list(void *arg, wall_ms t, unsigned bucket, void (*visit)(voi
         if (e->fp >> 56 == bucket)
             visit(visit_arg, *e);
 }
-static void expiring(void *arg, wall_ms t, wall_ms before, size_t max, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
+static void expiring(void *arg, wall_ms t, wall_ms before, size_t max,
+                     void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct replica_side *r = arg;
     struct alert_sync_entry *e;
@@ -138,7 +140,8 @@ static void step(size_t i, const struct alert_sync_event *ev)
 static void news(size_t i, struct str bytes)
 {
     for (size_t at = 0; at + 24 <= bytes.n; at += 24)
-        put(i, get_le64(bytes.p + at), (wall_ms)get_le64(bytes.p + at + 8), (wall_ms)get_le64(bytes.p + at + 16));
+        put(i, get_le64(bytes.p + at), (wall_ms)get_le64(bytes.p + at + 8),
+            (wall_ms)get_le64(bytes.p + at + 16));
 }
 
 static void mail_free(struct mail *m)
@@ -163,7 +166,9 @@ static void pass(int64_t ms)
                 news(m.to, m.bytes);
             } else if (sides[m.to].up) {
                 assert_true(alert_sync_key(m.key));
-                struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE, .key = m.key, .bytes = m.bytes };
+                struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE,
+                                               .key = m.key,
+                                               .bytes = m.bytes };
                 step(m.to, &ev);
             }
             mail_free(&m);
@@ -172,7 +177,9 @@ static void pass(int64_t ms)
         mails_count -= n;
         for (size_t i = 0; i < count; i++) {
             struct alert_sync_event ev = { .kind = ALERT_SYNC_TIMER };
-            for (unsigned k = 0; k < 1000 && sides[i].up && !mono_before(now, alert_sync_deadline(sides[i].sync)); k++)
+            for (unsigned k = 0;
+                 k < 1000 && sides[i].up && !mono_before(now, alert_sync_deadline(sides[i].sync));
+                 k++)
                 step(i, &ev);
         }
     }
@@ -194,9 +201,10 @@ static void begin(size_t replicas)
         struct replica_side *r = &sides[i];
         memset(r, 0, sizeof *r);
         snprintf(r->name, sizeof r->name, "r%zu", i);
-        struct alert_sync_config config = {
-            .name = str_c(r->name), .seed = i + 1, .store = { r, bucket_hashes, bucket_list, expiring, lookup, encode }
-        };
+        struct alert_sync_config config = { .name = str_c(r->name),
+                                            .seed = i + 1,
+                                            .store = { r, bucket_hashes, bucket_list, expiring,
+                                                       lookup, encode } };
         r->sync = alert_sync_new(&config, &r->stats);
         r->up = true;
     }
@@ -246,7 +254,8 @@ static void equal_replicas_exchange_digests_only(void **state)
         put(1, fp(i), wall + 3000000 + i, wall + 1 + i); /* times differ: no reason to talk */
     }
     pass(10 * ALERT_SYNC_INTERVAL_MS);
-    assert_int_equal(counter_get(&sides[0].stats.lists_sent) + counter_get(&sides[1].stats.lists_sent), 0);
+    assert_int_equal(
+        counter_get(&sides[0].stats.lists_sent) + counter_get(&sides[1].stats.lists_sent), 0);
     assert_in_range(counter_get(&sides[0].stats.digests_sent), 9, 12);
     assert_true(bytes_sent < 24 * 2200);
 }
@@ -354,7 +363,8 @@ static void who_asked_before_it_was_known_asks_again_when_it_is(void **state)
     put(0, fp(2), wall + 300000, wall);
     step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
     pass(2000);
-    assert_int_equal(counter_get(&sides[1].stats.digests_sent), sent + 2); /* until the answer has come */
+    assert_int_equal(counter_get(&sides[1].stats.digests_sent),
+                     sent + 2); /* until the answer has come */
 }
 
 /* It has not seen the other go, and what waited for it says nothing of now. */
@@ -383,12 +393,16 @@ static void strangers_and_damage_are_refused(void **state)
 {
     (void)state;
     begin(2);
-    static const char *const bad[] = { "", "\1", "\2\2r0", "\1\2r0", "\1\377r0\0\0\0\0", "\1\2xx\0\0\0\0", "\1\2r1\0\0\0\0abc" };
+    static const char *const bad[] = {
+        "", "\1", "\2\2r0", "\1\2r0", "\1\377r0\0\0\0\0", "\1\2xx\0\0\0\0", "\1\2r1\0\0\0\0abc"
+    };
     static const size_t n[] = { 0, 1, 4, 4, 8, 8, 11 };
     static const char *const keys[] = { ALERT_SYNC_DIGEST, ALERT_SYNC_LIST, ALERT_SYNC_FETCH };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
-            struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE, .key = str_c(keys[k]), .bytes = str_of(bad[i], n[i]) };
+            struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE,
+                                           .key = str_c(keys[k]),
+                                           .bytes = str_of(bad[i], n[i]) };
             step(0, &ev);
         }
     assert_int_equal(counter_get(&sides[0].stats.refused), ARRAY_LEN(bad) * ARRAY_LEN(keys));
@@ -415,7 +429,8 @@ static void tell(const char *key, size_t hashes, const uint64_t *words, size_t n
     buf_fill(&b, 0, 8 * hashes);
     for (size_t i = 0; i < n; i++)
         buf_le64(&b, words[i]);
-    step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE, .key = str_c(key), .bytes = buf_view(&b) });
+    step(0, &(struct alert_sync_event){
+                .kind = ALERT_SYNC_MESSAGE, .key = str_c(key), .bytes = buf_view(&b) });
     buf_deinit(&b);
 }
 
@@ -462,13 +477,16 @@ static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_o
             if (again == 2)
                 (void)next_message(ALERT_SYNC_HURRY, ALERT_SYNC_DIGEST);
             tell(ALERT_SYNC_LIST, 0,
-                 (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs), (uint64_t)(100 + cases[i].newer) }, 3);
+                 (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs),
+                               (uint64_t)(100 + cases[i].newer) },
+                 3);
             assert_int_equal(sides[0].out.count, cases[i].asked && again != 1);
         }
-        assert_true(!cases[i].asked ||
-                    (sides[0].out.msgs[0].bytes.n == 16 && get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
+        assert_true(!cases[i].asked || (sides[0].out.msgs[0].bytes.n == 16 &&
+                                        get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
     }
-    assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 && counter_get(&sides[0].stats.refused) == 0);
+    assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 &&
+                counter_get(&sides[0].stats.refused) == 0);
 }
 
 static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_sixteen(void **state)
@@ -482,15 +500,21 @@ static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_si
         for (int twice = 0; twice < 2; twice++)
             alert_sync_step(
                 sides[0].sync, now, wall,
-                &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { (char[]){ (char)('a' + peers) }, 1 } }, &out);
+                &(struct alert_sync_event){ ALERT_SYNC_PEER_UP,
+                                            .name = { (char[]){ (char)('a' + peers) }, 1 } },
+                &out);
         alert_sync_out_reset(&out);
-        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
-        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
+        alert_sync_step(sides[0].sync, now, wall,
+                        &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+        alert_sync_step(sides[0].sync, now, wall,
+                        &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
         assert_int_equal(out.count, peers < 16 ? peers : 16);
         assert_int_equal(out.msgs[0].bytes.n, 8 + 8 * ALERT_SYNC_BUCKETS + (peers <= 16 ? 24 : 72));
-        assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && get_le32(out.msgs[0].bytes.p + 4) == peers);
+        assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) &&
+                    get_le32(out.msgs[0].bytes.p + 4) == peers);
         for (size_t i = 1; i < out.count; i++)
-            assert_true(str_eq(out.msgs[i].bytes, out.msgs[0].bytes) && !str_eq(out.msgs[i].to, out.msgs[i - 1].to));
+            assert_true(str_eq(out.msgs[i].bytes, out.msgs[0].bytes) &&
+                        !str_eq(out.msgs[i].to, out.msgs[i - 1].to));
         assert_int_equal(alert_sync_deadline(sides[0].sync).ms, now.ms + ALERT_SYNC_INTERVAL_MS);
     }
     alert_sync_out_deinit(&out);
@@ -506,9 +530,10 @@ static void of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_l
     tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS,
          (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
     const struct str list = next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST);
-    assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 && get_le64(list.p + 8) == UINT64_MAX &&
-                get_le64(list.p + 32) == 3);
-    assert_true(counter_get(&sides[0].stats.digests_received) == 1 && counter_get(&sides[0].stats.lists_sent) == 1);
+    assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 &&
+                get_le64(list.p + 8) == UINT64_MAX && get_le64(list.p + 32) == 3);
+    assert_true(counter_get(&sides[0].stats.digests_received) == 1 &&
+                counter_get(&sides[0].stats.lists_sent) == 1);
     assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
 }
 
@@ -552,7 +577,8 @@ static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_or
             tell(ALERT_SYNC_FETCH, 256, &i, 1);
         }
         for (uint64_t i = 1; i <= 8; i++) {
-            assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n, 0); /* a slice of those it has not */
+            assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n,
+                             0); /* a slice of those it has not */
             assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).p), i);
         }
         assert_int_equal(counter_get(refused), 5 + round);
@@ -568,8 +594,9 @@ static void peers_that_wait_are_served_in_turn(void **state)
     put(0, 7, wall + 99999, 50);
     for (const char *who = "1112233"; *who; who++) {
         fetch[3] = *who;
-        step(0, &(struct alert_sync_event){
-                    .kind = ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = str_of(fetch, sizeof fetch) });
+        step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE,
+                                            .key = STR(ALERT_SYNC_FETCH),
+                                            .bytes = str_of(fetch, sizeof fetch) });
     }
     while (next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n)
         buf_str(&order, sides[0].out.msgs[0].to);
@@ -601,11 +628,13 @@ static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_mos
     unsigned times[PEERS] = { 0 };
     begin(1);
     for (size_t n = 0; n <= 256; n = n ? n + 1 : 256 - PEERS)
-        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { name, n } },
+        alert_sync_step(sides[0].sync, now, wall,
+                        &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { name, n } },
                         &out);
     for (unsigned round = 0; round < ROUNDS; round++) {
         alert_sync_out_reset(&out);
-        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+        alert_sync_step(sides[0].sync, now, wall,
+                        &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
         for (size_t i = 0; i < out.count; i++) {
             assert_in_range(out.msgs[i].to.n, 256 - PEERS, 255);
             times[255 - out.msgs[i].to.n]++;
@@ -634,7 +663,9 @@ static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_alrea
     struct buf fetch = { 0 };
     char name[] = "r0";
     struct alert_sync *s = alert_sync_new(
-        &(struct alert_sync_config){ str_c(name), 1, { sides, bucket_hashes, bucket_list, expiring, lookup, encode_long } }, &stats);
+        &(struct alert_sync_config){
+            str_c(name), 1, { sides, bucket_hashes, bucket_list, expiring, lookup, encode_long } },
+        &stats);
     name[0] = '?'; /* it was copied */
     buf_str(&fetch, STR("\1\2r1\0\0\0\0"));
     for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
@@ -650,7 +681,8 @@ static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_alrea
     };
     for (size_t i = 0; i < ARRAY_LEN(events); i++)
         alert_sync_step(s, now, wall, &events[i], &out);
-    assert_true(out.count == 3 && out.msgs[1].bytes.n == 128 << 10 && str_eq(out.msgs[2].bytes, STR("xxxxx")));
+    assert_true(out.count == 3 && out.msgs[1].bytes.n == 128 << 10 &&
+                str_eq(out.msgs[2].bytes, STR("xxxxx")));
     assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && counter_get(&stats.refused) == 1);
     alert_sync_free(s);
     alert_sync_free(NULL);

@@ -20,9 +20,12 @@ static int stop(void **state)
     return 0;
 }
 
-static void put_push_pull(struct buf *out, bool join, const struct msg_node *nodes, size_t count, struct str state)
+static void put_push_pull(struct buf *out, bool join, const struct msg_node *nodes, size_t count,
+                          struct str state)
 {
-    struct msg_push_pull h = { .join = join, .nodes = (int64_t)count, .user_state_bytes = (int64_t)state.n };
+    struct msg_push_pull h = { .join = join,
+                               .nodes = (int64_t)count,
+                               .user_state_bytes = (int64_t)state.n };
     msg_push_pull_encode(out, &h);
     for (size_t i = 0; i < count; i++)
         msg_node_encode(out, &nodes[i]);
@@ -33,8 +36,12 @@ static struct msg_node node(const char *name, unsigned n, enum gossip_state s)
 {
     static struct gossip_addr addrs[64];
     addrs[n] = one_addr(n);
-    return (struct msg_node){ .name = str_c(name), .addr = str_of((const char *)addrs[n].ip, 4), .port = 9094, .incarnation = 1,
-                              .state = s, .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+    return (struct msg_node){ .name = str_c(name),
+                              .addr = str_of((const char *)addrs[n].ip, 4),
+                              .port = 9094,
+                              .incarnation = 1,
+                              .state = s,
+                              .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
 }
 
 /* The body of what the node wrote on a stream in the last step. */
@@ -90,8 +97,15 @@ static void a_request_is_answered_with_the_list_as_it_was_before_the_merge(void 
 static void an_answer_leaves_out_what_the_request_had(void **state)
 {
     (void)state;
-    static const struct { const char *own, *answered; } cases[] = {
-        { "\1b\1a", "" }, { "\1a\1b", "" }, { "\1a", "\1a" }, { "\1a\1c", "\1a\1c" }, { "\1a\1b\1c", "\1a\1b\1c" }, { "\3a", "\3a" },
+    static const struct {
+        const char *own, *answered;
+    } cases[] = {
+        { "\1b\1a", "" },
+        { "\1a\1b", "" },
+        { "\1a", "\1a" },
+        { "\1a\1c", "\1a\1c" },
+        { "\1a\1b\1c", "\1a\1b\1c" },
+        { "\3a", "\3a" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf request = { 0 }, own = { 0 }, wanted = { 0 };
@@ -152,7 +166,8 @@ static uint64_t join(void)
 static void a_join_merges_the_answer_and_succeeds(void **state)
 {
     (void)state;
-    struct msg_node nodes[] = { node("a", 2, GOSSIP_ALIVE), node("gone", 3, GOSSIP_GONE), node("s", 4, GOSSIP_SUSPECT) };
+    struct msg_node nodes[] = { node("a", 2, GOSSIP_ALIVE), node("gone", 3, GOSSIP_GONE),
+                                node("s", 4, GOSSIP_SUSPECT) };
     uint64_t id = join();
     assert_true(written.header.join);
     put_push_pull(&b, true, nodes, 3, STR_EMPTY);
@@ -182,7 +197,8 @@ static void joins_fail_with_a_reason(void **state)
 
     struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(2), .tag = 1 };
     one_step(&o, &ev);
-    one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("connection refused"));
+    one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream,
+               STR("connection refused"));
     assert_true(str_eq(one_effect(&o, GOSSIP_JOINED)->bytes, STR("connection refused")));
 
     one_step(&o, &ev);
@@ -199,7 +215,8 @@ static void refused_by(unsigned n)
 {
     struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(n), .tag = 1 };
     one_step(&o, &ev);
-    one_stream(&o, GOSSIP_STREAM_REFUSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("connection refused"));
+    one_stream(&o, GOSSIP_STREAM_REFUSED, one_effect(&o, GOSSIP_DIAL)->stream,
+               STR("connection refused"));
 }
 
 static void who_refused_before_it_failed_has_ended(void **state)
@@ -258,7 +275,8 @@ static size_t compared(void)
 static void comparison_asks_every_upstream_member_and_two_tocsin_ones(void **state)
 {
     (void)state;
-    static const char *const upstream[] = { "u1", "u2", "u3" }, *const tocsin[] = { "t1", "t2", "t3", "t4" };
+    static const char *const upstream[] = { "u1", "u2", "u3" }, *const tocsin[] = { "t1", "t2",
+                                                                                    "t3", "t4" };
     assert_int_equal(compared(), 0); /* alone */
     for (unsigned i = 0; i < 3; i++)
         one_alive(&o, upstream[i], 10 + i, 1);
@@ -353,7 +371,8 @@ static void outer_layers_that_cannot_be_read_are_answered_with_err(void **state)
 static void bad_content_is_closed_without_an_answer(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "c", "\xf4\x01x", "\x06\xc1", "\x03\x80", "\x02\x82\xa7Payload\xc0\xa5SeqNo\x01" };
+    static const char *const bad[] = { "c", "\xf4\x01x", "\x06\xc1", "\x03\x80",
+                                       "\x02\x82\xa7Payload\xc0\xa5SeqNo\x01" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         uint64_t id = one_accept(&o, 2);
         one_stream(&o, GOSSIP_STREAM_BYTES, id, str_c(bad[i]));
@@ -538,7 +557,8 @@ static void a_few_bytes_that_become_many_do_not_hold_up_the_others(void **state)
     one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&message));
     one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
     int steps = 0;
-    for (struct gossip_event ev = { .kind = GOSSIP_TIMER }; !one_effect(&o, GOSSIP_NEED_STATE); steps++) {
+    for (struct gossip_event ev = { .kind = GOSSIP_TIMER }; !one_effect(&o, GOSSIP_NEED_STATE);
+         steps++) {
         assert_true(steps < 100);
         o.now = gossip_deadline(o.g);
         one_step(&o, &ev);
@@ -556,7 +576,8 @@ static uint64_t dial_for(enum gossip_event_kind kind, uint64_t tag)
     return one_effect(&o, GOSSIP_DIAL)->stream;
 }
 
-static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event(void **state)
+static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event(
+    void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -604,8 +625,8 @@ static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **stat
     (void)state;
     one_no_probes(&o);
     one_crowd(&o, 0, 4, true);
-    struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT), node("n2", 4, GOSSIP_GONE),
-                                node("n3", 5, 4) };
+    struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT),
+                                node("n2", 4, GOSSIP_GONE), node("n3", 5, 4) };
     struct buf damaged = { 0 };
     gossip_full_state_add(&damaged, STR("sil"), STR("x"));
     buf_c(&damaged, "\x0a\x05");
@@ -614,15 +635,18 @@ static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **stat
     one_expect_log(&o, LOG_WARN, "Received a full state that does not decode");
     assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 &&
                 gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
-    assert_true(counter_get(&o.stats.received_full) == 1 && counter_get(&o.stats.received_size_full) == damaged.n);
+    assert_true(counter_get(&o.stats.received_full) == 1 &&
+                counter_get(&o.stats.received_size_full) == damaged.n);
     (void)join();
     size_t used, seen = 0;
     struct msg_node m;
     for (struct str rest = written.nodes; rest.n; rest = str_from(rest, used), seen++) {
-        static const int64_t states[] = { GOSSIP_SUSPECT, GOSSIP_SUSPECT, GOSSIP_GONE, GOSSIP_ALIVE };
+        static const int64_t states[] = { GOSSIP_SUSPECT, GOSSIP_SUSPECT, GOSSIP_GONE,
+                                          GOSSIP_ALIVE };
         assert_int_equal(msg_node_decode(rest, &m, &used), MSG_OK);
         assert_int_equal(m.state, m.name.n == 2 ? states[m.name.p[1] - '0'] : GOSSIP_ALIVE);
-        assert_true(m.port == 9094 && m.incarnation == 1 && m.addr.n == 4 && str_eq(m.meta, STR(GOSSIP_META)));
+        assert_true(m.port == 9094 && m.incarnation == 1 && m.addr.n == 4 &&
+                    str_eq(m.meta, STR(GOSSIP_META)));
     }
     assert_int_equal(seen, 5);
     buf_deinit(&damaged);
@@ -650,19 +674,22 @@ static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state
     assert_int_equal(counter_get(&o.stats.received_full), 0);
 }
 
-static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time(void **state)
+static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time(
+    void **state)
 {
     (void)state;
     static const struct {
         size_t bytes;
         const char *line;
     } states[] = {
-        { GOSSIP_STATE_WARN_BYTES, "Full state of 12582912 bytes nears the 20971520 that Alertmanager takes" },
+        { GOSSIP_STATE_WARN_BYTES,
+          "Full state of 12582912 bytes nears the 20971520 that Alertmanager takes" },
         { GOSSIP_STATE_BYTES_MAX, NULL },
-        { GOSSIP_STATE_BYTES_MAX + 1,
-          "Full state of 20971521 bytes is over what Alertmanager takes; peer falls behind: 10.0.0.2:9094" },
+        { GOSSIP_STATE_BYTES_MAX + 1, "Full state of 20971521 bytes is over what Alertmanager "
+                                      "takes; peer falls behind: 10.0.0.2:9094" },
         { GOSSIP_STATE_WARN_BYTES - 1, NULL },
-        { GOSSIP_STATE_BYTES_MAX, "Full state of 20971520 bytes nears the 20971520 that Alertmanager takes" },
+        { GOSSIP_STATE_BYTES_MAX,
+          "Full state of 20971520 bytes nears the 20971520 that Alertmanager takes" },
     };
     buf_fill(&b, 0, GOSSIP_STATE_BYTES_MAX + 1);
     for (size_t i = 0; i < ARRAY_LEN(states); i++) {
@@ -694,7 +721,9 @@ static void push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nod
     }
 }
 
-static void the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others(void **state)
+static void
+the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others(
+    void **state)
 {
     (void)state;
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
@@ -710,7 +739,8 @@ static void the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_pla
         assert_int_equal(one_effects(&o, GOSSIP_CLOSE), i == GOSSIP_STREAMS_MAX - 1);
     }
     assert_int_equal(counter_get(&o.stats.streams_refused), 2);
-    one_stream(&o, GOSSIP_STREAM_EOF, ids[0], STR_EMPTY); /* half closed: it is answered all the same */
+    one_stream(&o, GOSSIP_STREAM_EOF, ids[0],
+               STR_EMPTY); /* half closed: it is answered all the same */
     one_state(&o, ids[0], STR_EMPTY);
     (void)wrote(false);
     assert_false(written.header.join);
@@ -730,7 +760,8 @@ static void start_sealed(const char *label, bool encrypted)
     struct err err;
     config.label = str_c(label);
     config.nonce = count_nonce;
-    config.keyring = encrypted ? gossip_keyring_of(&(struct str){ "0123456789abcdef", 16 }, 1, &err) : NULL;
+    config.keyring =
+        encrypted ? gossip_keyring_of(&(struct str){ "0123456789abcdef", 16 }, 1, &err) : NULL;
     one_free(&o);
     one_new_with(&o, &config);
 }
@@ -740,7 +771,8 @@ static void a_message_is_read_byte_by_byte_through_every_layer(void **state)
     (void)state;
     for (unsigned layers = 0; layers < 8; layers++) {
         struct buf part = { 0 }, plain = { 0 };
-        const struct str data = { (char[300]){ 0 }, layers & 4 ? 300 : 1 }; /* the long one is compressed */
+        const struct str data = { (char[300]){ 0 },
+                                  layers & 4 ? 300 : 1 }; /* the long one is compressed */
         start_sealed(layers & 1 ? "mesh" : "", layers & 2);
         gossip_part_encode(&part, STR("sil"), data);
         msg_user_header_encode(&plain, part.n);
@@ -752,14 +784,17 @@ static void a_message_is_read_byte_by_byte_through_every_layer(void **state)
             one_stream(&o, GOSSIP_STREAM_BYTES, id, str_of(b.p + i, 1));
             assert_int_equal(o.out.count, i + 1 == b.n ? 2 : 0);
         }
-        assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->bytes, data) && one_effect(&o, GOSSIP_CLOSE));
+        assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->bytes, data) &&
+                    one_effect(&o, GOSSIP_CLOSE));
         assert_int_equal(o.g->stream_bytes, 0);
         buf_deinit(&part);
         buf_deinit(&plain);
     }
 }
 
-static void a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one(void **state)
+static void
+a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one(
+    void **state)
 {
     (void)state;
     enum { LABEL, CRYPT, BAD };
@@ -777,10 +812,13 @@ static void a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if
         { false, STR_INIT("\xf4\1m\6"), BAD, NULL },
         { false, STR_INIT("\xf4\1m\x09\xc1"), BAD, "msgpack decode error" },
         { false, STR_INIT("\xf4\1m\x08\x81\xaaUserMsgLen\xff"), BAD, NULL },
-        { true, STR_INIT("\xf4\1m\6"), CRYPT, "Encryption is configured but remote state is not encrypted" },
-        { true, STR_INIT("\xf4\1m\x0a\2\x80\0\1"), CRYPT, "Remote node state is larger than limit" },
+        { true, STR_INIT("\xf4\1m\6"), CRYPT,
+          "Encryption is configured but remote state is not encrypted" },
+        { true, STR_INIT("\xf4\1m\x0a\2\x80\0\1"), CRYPT,
+          "Remote node state is larger than limit" },
         { true, STR_INIT("\xf4\1m\x0a\2\x80\0\0"), BAD, "unexpected EOF" },
-        { true, STR_INIT("\xf4\1m\x0a\0\0\0\1x"), CRYPT, "No installed keys could decrypt the message" },
+        { true, STR_INIT("\xf4\1m\x0a\0\0\0\1x"), CRYPT,
+          "No installed keys could decrypt the message" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct str text;
@@ -792,9 +830,11 @@ static void a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if
             one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
         assert_int_equal(o.out.count, cases[i].answer ? 2 : 1);
         assert_int_equal(o.out.effects[o.out.count - 1].kind, GOSSIP_CLOSE);
-        assert_true(!cases[i].answer || (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK &&
-                                         str_eq(text, str_c(cases[i].answer))));
-        const struct counter *dropped[] = { &o.stats.streams_dropped_label, &o.stats.streams_dropped_crypt,
+        assert_true(!cases[i].answer ||
+                    (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK &&
+                     str_eq(text, str_c(cases[i].answer))));
+        const struct counter *dropped[] = { &o.stats.streams_dropped_label,
+                                            &o.stats.streams_dropped_crypt,
                                             &o.stats.streams_dropped_bad };
         for (int k = LABEL; k <= BAD; k++)
             assert_int_equal(counter_get(dropped[k]), k == cases[i].counted);
@@ -805,8 +845,9 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
 {
     (void)state;
     struct buf packed = { 0 }, message = { 0 };
-    msg_push_pull_encode(
-        &b, &(struct msg_push_pull){ .nodes = GOSSIP_STATE_NODES_MAX, .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
+    msg_push_pull_encode(&b,
+                         &(struct msg_push_pull){ .nodes = GOSSIP_STATE_NODES_MAX,
+                                                  .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
     one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
     assert_int_equal(o.out.count, 0);
     lzw_encode(buf_view(&b), &packed);
@@ -853,7 +894,9 @@ static void a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that
     one_stream(&o, GOSSIP_STREAM_CLOSED, ids[1], STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_CLOSED, ids[2], STR("reset"));
     assert_int_equal(o.g->streams.count, 2);
-    static const size_t delivered[] = { 0, 1, 1 }; /* the last slice of one is short, and the next may follow it */
+    static const size_t delivered[] = {
+        0, 1, 1
+    }; /* the last slice of one is short, and the next may follow it */
     for (size_t ms = 0; ms < ARRAY_LEN(delivered); ms++) {
         assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + 1);
         one_pass(&o, 1);
@@ -872,7 +915,8 @@ static void a_stream_that_ends_while_it_is_inflated_leaves_no_timer(void **state
     assert_int_equal(gossip_deadline(o.g).ms, before.ms);
 }
 
-static void the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated(void **state)
+static void the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated(
+    void **state)
 {
     (void)state;
     const uint64_t id = one_accept(&o, 2), inflated = one_accept(&o, 2);
@@ -905,7 +949,8 @@ static void a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken(vo
     one_stream(&o, GOSSIP_STREAM_BYTES, first, buf_view(&b));
     const uint64_t late = one_accept(&o, 3);
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == late);
-    assert_true(o.g->streams.count == 1 + GOSSIP_STREAMS_MAX && counter_get(&o.stats.streams_refused) == 2);
+    assert_true(o.g->streams.count == 1 + GOSSIP_STREAMS_MAX &&
+                counter_get(&o.stats.streams_refused) == 2);
 }
 
 static void a_message_may_outlive_its_member_and_the_mesh(void **state)
@@ -923,7 +968,8 @@ static void a_message_may_outlive_its_member_and_the_mesh(void **state)
     one_pass(&o, GOSSIP_TO_DEAD_MS + 5000);
     assert_int_equal(gossip_nodes_count(o.g), 1);
     one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
-    assert_true(o.g->blob_bytes > 0 && counter_get(stats_by_key(o.stats.oversized_failed, sil)) == 0);
+    assert_true(o.g->blob_bytes > 0 &&
+                counter_get(stats_by_key(o.stats.oversized_failed, sil)) == 0);
 }
 
 static void events_of_streams_that_are_no_more_change_nothing(void **state)
@@ -934,7 +980,8 @@ static void events_of_streams_that_are_no_more_change_nothing(void **state)
     const uint64_t id = join();
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_CLOSED, id, STR_EMPTY);
-    for (enum gossip_event_kind kind = GOSSIP_STREAM_OPENED; kind <= GOSSIP_STREAM_REFUSED; kind++) {
+    for (enum gossip_event_kind kind = GOSSIP_STREAM_OPENED; kind <= GOSSIP_STREAM_REFUSED;
+         kind++) {
         one_stream(&o, kind, id, STR("x"));
         assert_int_equal(o.out.count, 0);
     }
@@ -956,14 +1003,17 @@ static void a_ping_without_a_name_is_answered_and_an_empty_message_is_none(void 
     msg_ping_encode(&b, &(struct msg_ping){ .seq = 1 });
     one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
     assert_int_equal(wrote(false).p[0], MSG_ACK);
-    static const struct str messages[] = { STR_INIT("\x08\x81\xaaUserMsgLen\0"), STR_INIT("\x08\x81\xaaUserMsgLen\1x") };
+    static const struct str messages[] = { STR_INIT("\x08\x81\xaaUserMsgLen\0"),
+                                           STR_INIT("\x08\x81\xaaUserMsgLen\1x") };
     for (size_t i = 0; i < ARRAY_LEN(messages); i++) {
         one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), messages[i]);
-        assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_CLOSE) && counter_get(&o.stats.received_update) == i);
+        assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_CLOSE) &&
+                    counter_get(&o.stats.received_update) == i);
     }
 }
 
-static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it(void **state)
+static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it(
+    void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -980,10 +1030,12 @@ static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_
     assert_false(written.header.join);
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
-    assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_CLOSE)->stream == id); /* nobody waits for it */
+    assert_true(o.out.count == 1 &&
+                one_effect(&o, GOSSIP_CLOSE)->stream == id); /* nobody waits for it */
 }
 
-static void push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them(void **state)
+static void push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them(
+    void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -1020,12 +1072,15 @@ static void a_new_keyring_takes_the_place_of_the_old_one(void **state)
     struct err err;
     start_sealed("", true);
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
-        const struct seal theirs = { .keyring = gossip_keyring_of(&keys[1], 1, &err), .nonce = count_nonce };
-        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = gossip_keyring_of(&keys[i], 1, &err) });
+        const struct seal theirs = { .keyring = gossip_keyring_of(&keys[1], 1, &err),
+                                     .nonce = count_nonce };
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_KEYRING,
+                                             .keyring = gossip_keyring_of(&keys[i], 1, &err) });
         buf_reset(&b);
         packet_seal(&theirs, &o.scratch, &b, STR("\x08\x0a\1k"), false);
         one_packet(&o, one_addr(2), buf_view(&b));
-        assert_true(one_effects(&o, GOSSIP_DELIVER) == i && counter_get(&o.stats.packets_dropped_crypt) == 1);
+        assert_true(one_effects(&o, GOSSIP_DELIVER) == i &&
+                    counter_get(&o.stats.packets_dropped_crypt) == 1);
         gossip_keyring_free(theirs.keyring);
     }
 }

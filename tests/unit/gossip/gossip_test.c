@@ -9,8 +9,8 @@ static void a_configuration_is_taken_up_to_its_bounds(void **state)
 {
     (void)state;
     static const char *const texts[] = { "node name must be 1 to 255 bytes of UTF-8",
-                                         "node meta data is longer than 512 bytes", "label is longer than 255 bytes",
-                                         "no advertise address",
+                                         "node meta data is longer than 512 bytes",
+                                         "label is longer than 255 bytes", "no advertise address",
                                          "intervals and timeouts of the cluster must be positive" };
     static const size_t says[] = { 0, 0, 0, 1, 2, 3, 4, 4, 4, 4 };
     static const char zeros[513];
@@ -20,7 +20,8 @@ static void a_configuration_is_taken_up_to_its_bounds(void **state)
     most.name = most.label = str_of(zeros, 255);
     most.meta = str_of(zeros, 512);
     most.advertise.ip_bytes = 16;
-    most.gossip_interval_ms = most.probe_interval_ms = most.probe_timeout_ms = most.tcp_timeout_ms = 1;
+    most.gossip_interval_ms = most.probe_interval_ms = most.probe_timeout_ms = most.tcp_timeout_ms =
+        1;
     struct gossip *g = gossip_new(&most, &stats, &err);
     assert_true(g && gauge_get(&stats.enabled) == 1);
     gossip_free(g);
@@ -32,7 +33,8 @@ static void a_configuration_is_taken_up_to_its_bounds(void **state)
     v[3].meta.n++;
     v[4].label.n++;
     v[5].advertise.ip_bytes = 0;
-    v[6].gossip_interval_ms = v[7].probe_interval_ms = v[8].probe_timeout_ms = v[9].tcp_timeout_ms = 0;
+    v[6].gossip_interval_ms = v[7].probe_interval_ms = v[8].probe_timeout_ms = v[9].tcp_timeout_ms =
+        0;
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         assert_null(gossip_new(&v[i], &stats, &err));
         assert_string_equal(err.text, texts[says[i]]);
@@ -57,8 +59,8 @@ static void nothing_is_taken_before_the_start_and_effects_stay_until_the_reset(v
         gossip_step(g, (mono_ms){ 1 }, &heard, &out);
     assert_true(out.count == 21 && str_eq(out.effects[0].name, STR("self")) &&
                 str_eq(out.effects[0].bytes, STR(GOSSIP_META)));
-    assert_true(str_eq(out.effects[1].key, STR("k")) && out.effects[1].bytes.n == sizeof packet - 7 &&
-                out.effects[1].name.p[0] == 0);
+    assert_true(str_eq(out.effects[1].key, STR("k")) &&
+                out.effects[1].bytes.n == sizeof packet - 7 && out.effects[1].name.p[0] == 0);
     gossip_free(g);
     gossip_out_deinit(&out);
 }
@@ -104,15 +106,18 @@ static void keys_need_a_source_of_nonces_and_are_taken_before_the_start(void **s
     struct gossip_stats stats = { 0 };
     struct gossip_out out = { 0 };
     struct err err;
-    struct gossip_keyring *keyring = config.keyring = gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);
+    struct gossip_keyring *keyring = config.keyring =
+        gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);
     assert_null(gossip_new(&config, &stats, &err));
     assert_string_equal(err.text, "encryption without a source of nonces");
     config.keyring = NULL;
     config.nonce = no_nonce;
     struct gossip *g = gossip_new(&config, &stats, &err);
-    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring }, &out);
+    gossip_step(g, (mono_ms){ 1 },
+                &(struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring }, &out);
     gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
-    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\x08\x0a\1k") }, &out);
+    gossip_step(g, (mono_ms){ 1 },
+                &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\x08\x0a\1k") }, &out);
     assert_int_equal(counter_get(&stats.packets_dropped_crypt), 1);
     gossip_free(g);
     gossip_free(NULL);
@@ -136,14 +141,19 @@ static void the_texts_of_a_configuration_are_copied(void **state)
     memset(texts, 0, sizeof texts);
     gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
     gossip_node_at(g, 0, &m);
-    assert_true(str_eq(m.name, STR("name")) && str_eq(m.meta, STR("meta")) && m.is_self && !m.tocsin);
-    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\xf4\5label\x08\x0a\1k") }, &out);
+    assert_true(str_eq(m.name, STR("name")) && str_eq(m.meta, STR("meta")) && m.is_self &&
+                !m.tocsin);
+    gossip_step(
+        g, (mono_ms){ 1 },
+        &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\xf4\5label\x08\x0a\1k") },
+        &out);
     assert_int_equal(out.effects[1].kind, GOSSIP_DELIVER);
     gossip_free(g);
     gossip_out_deinit(&out);
 }
 
-static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most(void **state)
+static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -168,9 +178,11 @@ static void the_beat_counts_from_the_start_and_the_first_change_does_not_wait(vo
     struct err err;
     struct gossip *g = gossip_new(&config, &stats, &err);
     gossip_step(g, (mono_ms){ 7 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
-    gossip_step(g, (mono_ms){ 7 }, &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = STR("sil") }, &out);
+    gossip_step(g, (mono_ms){ 7 },
+                &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = STR("sil") }, &out);
     assert_true(gossip_deadline(g).ms == 207 && gauge_get(&stats.messages_queued) == 1);
-    gossip_step(g, (mono_ms){ 250 }, &(struct gossip_event){ .kind = GOSSIP_TIMER }, &out); /* late: from then on */
+    gossip_step(g, (mono_ms){ 250 }, &(struct gossip_event){ .kind = GOSSIP_TIMER },
+                &out); /* late: from then on */
     assert_int_equal(gossip_deadline(g).ms, 450);
     gossip_free(g);
     gossip_out_deinit(&out);
@@ -184,7 +196,8 @@ int main(void)
         cmocka_unit_test(an_event_logs_sixteen_lines_of_511_bytes_at_most),
         cmocka_unit_test(keys_need_a_source_of_nonces_and_are_taken_before_the_start),
         cmocka_unit_test(the_texts_of_a_configuration_are_copied),
-        cmocka_unit_test(a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most),
+        cmocka_unit_test(
+            a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most),
         cmocka_unit_test(the_beat_counts_from_the_start_and_the_first_change_does_not_wait),
     };
     crypto_init();

@@ -113,7 +113,8 @@ static void watch_unit(struct str unit, unsigned depth)
     case MSG_SUSPECT:
     case MSG_DEAD:
         assert_true(msg_accuse_decode(body, &accuse));
-        assert_true(accuse.node.n <= GOSSIP_NAME_BYTES_MAX && accuse.from.n <= GOSSIP_NAME_BYTES_MAX);
+        assert_true(accuse.node.n <= GOSSIP_NAME_BYTES_MAX &&
+                    accuse.from.n <= GOSSIP_NAME_BYTES_MAX);
         break;
     case MSG_INDIRECT_PING:
     case MSG_NACK:
@@ -204,14 +205,20 @@ static void the_known_killers_change_nothing_that_is_passed_on(void **state)
         const char *bytes;
         size_t n;
     } packets[] = {
-        { "\x07\x01\x00\x00", 4 },                                        /* an empty part */
-        { "\x07\x03\x00\x00\x00\x02\x00\x00\x0b\x80", 10 },               /* between whole ones */
-        { "\x07\xff\x00", 3 },                                            /* too few lengths for many parts */
-        { "\x07\x80", 2 },                                                /* 128, none */
-        { "\x07\x00", 2 },                                                /* none at all */
-        { "\x0c\x00\x00\x00\x00", 5 },                                    /* an empty CRC body */
-        { "\x09\x82\xa4" "Algo\x00\xa3" "Buf\xa0", 13 },                  /* an empty compressed unit */
-        { "\x09\x82\xa4" "Algo\x00\xa3" "Buf\xa3\x00\x03\x02", 16 },      /* that holds nothing */
+        { "\x07\x01\x00\x00", 4 },                          /* an empty part */
+        { "\x07\x03\x00\x00\x00\x02\x00\x00\x0b\x80", 10 }, /* between whole ones */
+        { "\x07\xff\x00", 3 },                              /* too few lengths for many parts */
+        { "\x07\x80", 2 },                                  /* 128, none */
+        { "\x07\x00", 2 },                                  /* none at all */
+        { "\x0c\x00\x00\x00\x00", 5 },                      /* an empty CRC body */
+        { "\x09\x82\xa4"
+          "Algo\x00\xa3"
+          "Buf\xa0",
+          13 }, /* an empty compressed unit */
+        { "\x09\x82\xa4"
+          "Algo\x00\xa3"
+          "Buf\xa3\x00\x03\x02",
+          16 }, /* that holds nothing */
         { "\x09\x80", 2 },
         { "\x08", 1 },
         { "\xf4\x00", 2 },
@@ -232,9 +239,14 @@ static void the_known_killers_change_nothing_that_is_passed_on(void **state)
     assert_true(watched > 5);
 }
 
-static void put_alive(struct buf *b, const char *name, struct str addr, struct str meta, struct str vsn)
+static void put_alive(struct buf *b, const char *name, struct str addr, struct str meta,
+                      struct str vsn)
 {
-    struct msg_alive m = { .node = str_c(name), .addr = addr, .port = 9094, .incarnation = 3, .meta = meta,
+    struct msg_alive m = { .node = str_c(name),
+                           .addr = addr,
+                           .port = 9094,
+                           .incarnation = 3,
+                           .meta = meta,
                            .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     buf_reset(b);
     msg_alive_encode(b, &m);
@@ -253,7 +265,8 @@ static void malformed_nodes_are_never_passed_on(void **state)
     struct buf b = { 0 };
     char big[2000];
     memset(big, 'x', sizeof big);
-    struct str good_vsn = str_of((const char *)vsn_own, VSN_BYTES), ip = str_of("\x0a\x00\x00\x09", 4);
+    struct str good_vsn = str_of((const char *)vsn_own, VSN_BYTES),
+               ip = str_of("\x0a\x00\x00\x09", 4);
     for (size_t n = 0; n < 6; n++) {
         put_alive(&b, "short", ip, STR_EMPTY, str_of((const char *)vsn, n));
         throw_packet(buf_view(&b));
@@ -281,7 +294,10 @@ static void malformed_push_pulls_are_neither_merged_nor_repeated(void **state)
 {
     (void)state;
     struct buf b = { 0 };
-    struct msg_node m = { .name = STR("x"), .addr = STR("\x0a\x01\x01\x01"), .port = 1, .incarnation = 1,
+    struct msg_node m = { .name = STR("x"),
+                          .addr = STR("\x0a\x01\x01\x01"),
+                          .port = 1,
+                          .incarnation = 1,
                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     for (size_t n = 0; n <= 6; n++)
         for (int64_t s = 0; s < 6; s++) {
@@ -331,17 +347,27 @@ static void mutated_traffic_does_no_harm(void **state)
     struct rng rng;
     struct buf samples[8] = { 0 }, b = { 0 };
     rng_seed(&rng, 99);
-    struct msg_ping ping = { .node = STR("self"), .seq = 5, .source_addr = STR("\x0a\x01\x01\x01"), .source_port = 7, .source_node = STR("q") };
-    struct msg_indirect_ping ind = { .node = STR("z"), .seq = 5, .nack = true, .target = STR("\x0a\x01\x01\x02"), .port = 7 };
+    struct msg_ping ping = { .node = STR("self"),
+                             .seq = 5,
+                             .source_addr = STR("\x0a\x01\x01\x01"),
+                             .source_port = 7,
+                             .source_node = STR("q") };
+    struct msg_indirect_ping ind = {
+        .node = STR("z"), .seq = 5, .nack = true, .target = STR("\x0a\x01\x01\x02"), .port = 7
+    };
     struct msg_accuse accuse = { .node = STR("a"), .from = STR("b"), .incarnation = 2 };
-    struct msg_node node = { .name = STR("a"), .addr = STR("\x0a\x00\x00\x02"), .port = 9094, .incarnation = 4,
+    struct msg_node node = { .name = STR("a"),
+                             .addr = STR("\x0a\x00\x00\x02"),
+                             .port = 9094,
+                             .incarnation = 4,
                              .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     struct msg_push_pull h = { .join = true, .nodes = 1, .user_state_bytes = 0 };
     msg_ping_encode(&samples[0], &ping);
     msg_indirect_ping_encode(&samples[1], &ind);
     msg_accuse_encode(&samples[2], MSG_SUSPECT, &accuse);
     msg_accuse_encode(&samples[3], MSG_DEAD, &accuse);
-    put_alive(&samples[4], "a", STR("\x0a\x00\x00\x02"), STR(GOSSIP_META), str_of((const char *)vsn_own, 6));
+    put_alive(&samples[4], "a", STR("\x0a\x00\x00\x02"), STR(GOSSIP_META),
+              str_of((const char *)vsn_own, 6));
     msg_push_pull_encode(&samples[5], &h);
     msg_node_encode(&samples[5], &node);
     packet_seal(&o.seal, &o.scratch, &samples[6], buf_view(&samples[5]), true);
@@ -376,8 +402,10 @@ static void mutated_traffic_does_no_harm(void **state)
 
 static struct rng dice;
 #define ANY(v) ((v)[rng_below(&dice, ARRAY_LEN(v))])
-static const struct str names[] = { STR_INIT("self"), STR_INIT("a"), STR_INIT("b"), STR_INIT("c"), STR_INIT("d"), STR_INIT("") };
-static const struct str ips[] = { STR_INIT("\x0a\0\0\1"), STR_INIT("\x0a\0\0\2"), STR_INIT("\x0a\0\0\2"), STR_INIT("0123456789abcdef") };
+static const struct str names[] = { STR_INIT("self"), STR_INIT("a"), STR_INIT("b"),
+                                    STR_INIT("c"),    STR_INIT("d"), STR_INIT("") };
+static const struct str ips[] = { STR_INIT("\x0a\0\0\1"), STR_INIT("\x0a\0\0\2"),
+                                  STR_INIT("\x0a\0\0\2"), STR_INIT("0123456789abcdef") };
 static const struct str metas[] = { STR_INIT(""), STR_INIT(GOSSIP_META) };
 
 /* Near what the node knows of that name, or at the ends. */
@@ -385,13 +413,15 @@ static uint32_t any_incarnation(struct str name)
 {
     const struct node *n = node_find(o.g, name);
     const uint32_t known = n ? n->incarnation : 1,
-                   v[] = { known, known, known + 1, known - 1, known + GOSSIP_INCARNATIONS_MAX, 0, UINT32_MAX };
+                   v[] = { known, known,     known + 1, known - 1, known + GOSSIP_INCARNATIONS_MAX,
+                           0,     UINT32_MAX };
     return ANY(v);
 }
 
 static void any_message(struct buf *b, uint32_t asked)
 {
-    static const struct str versions[] = { STR_INIT("\1\5\2\0\0\0"), STR_INIT("\1\2\2\0\0\0"), STR_INIT("\1\5\2\0\0\0more") };
+    static const struct str versions[] = { STR_INIT("\1\5\2\0\0\0"), STR_INIT("\1\2\2\0\0\0"),
+                                           STR_INIT("\1\5\2\0\0\0more") };
     const struct str name = ANY(names);
     const uint32_t incarnation = any_incarnation(name);
     const uint64_t kind = rng_below(&dice, 10);
@@ -400,18 +430,22 @@ static void any_message(struct buf *b, uint32_t asked)
         put_alive(b, name.p, addr, meta, ANY(versions));
         if (kind > 0) {
             buf_reset(b);
-            msg_alive_encode(b, &(struct msg_alive){ name, addr, meta, versions[0], .incarnation = incarnation });
+            msg_alive_encode(b, &(struct msg_alive){ name, addr, meta, versions[0],
+                                                     .incarnation = incarnation });
         }
     } else if (kind < 5) {
-        msg_accuse_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD, &(struct msg_accuse){ name, ANY(names), incarnation });
+        msg_accuse_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD,
+                          &(struct msg_accuse){ name, ANY(names), incarnation });
     } else if (kind == 5) {
         msg_ack_encode(b, &(struct msg_ack){ .seq = asked });
     } else if (kind == 6) {
         msg_nack_encode(b, &(struct msg_nack){ o.g->probe.seq });
     } else if (kind == 7) {
-        msg_indirect_ping_encode(b, &(struct msg_indirect_ping){ .node = name, .target = ANY(ips), .nack = true });
+        msg_indirect_ping_encode(
+            b, &(struct msg_indirect_ping){ .node = name, .target = ANY(ips), .nack = true });
     } else if (kind == 8) {
-        msg_ping_encode(b, &(struct msg_ping){ .node = name, .source_addr = ANY(ips), .source_port = 1 });
+        msg_ping_encode(
+            b, &(struct msg_ping){ .node = name, .source_addr = ANY(ips), .source_port = 1 });
     } else {
         struct msg_node m = { name, ANY(ips), .vsn = versions[0], .incarnation = incarnation };
         m.state = (int64_t)rng_below(&dice, 5);
@@ -423,10 +457,12 @@ static void any_message(struct buf *b, uint32_t asked)
 static struct gossip_event any_event(struct str message)
 {
     static const enum gossip_event_kind kinds[] = {
-        GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET_FAILED,
-        GOSSIP_STREAM_ACCEPTED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_BYTES, GOSSIP_STREAM_BYTES,
-        GOSSIP_STREAM_EOF, GOSSIP_STREAM_CLOSED, GOSSIP_STREAM_REFUSED, GOSSIP_STATE, GOSSIP_STATE, GOSSIP_BROADCAST,
-        GOSSIP_SEND, GOSSIP_JOIN, GOSSIP_COMPARE,
+        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET,         GOSSIP_PACKET,
+        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET_FAILED,  GOSSIP_STREAM_ACCEPTED,
+        GOSSIP_STREAM_OPENED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_BYTES,   GOSSIP_STREAM_BYTES,
+        GOSSIP_STREAM_EOF,    GOSSIP_STREAM_CLOSED, GOSSIP_STREAM_REFUSED, GOSSIP_STATE,
+        GOSSIP_STATE,         GOSSIP_BROADCAST,     GOSSIP_SEND,           GOSSIP_JOIN,
+        GOSSIP_COMPARE,
     };
     static const struct str keys[] = { STR_INIT("sil"), STR_INIT("tocsin.x") };
     static const char record[1500];
@@ -459,7 +495,8 @@ static void well_formed_lies_in_any_order_break_no_invariant(void **state)
         rng_seed(&dice, seed);
         for (unsigned i = 0; i < 1000; i++, buf_reset(&b), one_forget(&o)) {
             any_message(&b, ping.seq);
-            const struct gossip_event ev = i == 800 ? (struct gossip_event){ .kind = GOSSIP_LEAVE } : any_event(buf_view(&b));
+            const struct gossip_event ev =
+                i == 800 ? (struct gossip_event){ .kind = GOSSIP_LEAVE } : any_event(buf_view(&b));
             o.now.ms += i % 250 == 249 ? 2 * GOSSIP_TO_DEAD_MS : ANY(pauses_ms);
             one_step(&o, &ev);
             const struct sent *asked = one_sent_first(&o, MSG_PING);

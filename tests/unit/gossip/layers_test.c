@@ -16,7 +16,8 @@ static struct seal seal_of(const char *label, const char *key)
 {
     struct err err;
     struct str k = str_c(key);
-    return (struct seal){ str_c(label), k.n ? gossip_keyring_of(&k, 1, &err) : NULL, nonce_of_sevens, NULL };
+    return (struct seal){ str_c(label), k.n ? gossip_keyring_of(&k, 1, &err) : NULL,
+                          nonce_of_sevens, NULL };
 }
 
 /* The bytes arrive one by one; nothing but the last may decide. */
@@ -29,7 +30,8 @@ static enum stream_result trickle(struct stream_reader *r, const struct seal *s,
     return stream_read(r, s);
 }
 
-static void expect_refused(const struct seal *s, struct str bytes, enum stream_result result, const char *why)
+static void expect_refused(const struct seal *s, struct str bytes, enum stream_result result,
+                           const char *why)
 {
     struct stream_reader r = { .accepted = true };
     assert_int_equal(trickle(&r, s, bytes), result);
@@ -94,15 +96,20 @@ static void each_kind_of_stream_ends_where_it_says(void **state)
 static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
 {
     (void)state;
-    const struct seal open = seal_of("", ""), labelled = seal_of("ab", ""), secret = seal_of("", "0123456789abcdef");
+    const struct seal open = seal_of("", ""), labelled = seal_of("ab", ""),
+                      secret = seal_of("", "0123456789abcdef");
     expect_refused(&open, STR("\xf4\x00"), STREAM_LABEL, "empty label");
     expect_refused(&open, STR("\xf4\x01x"), STREAM_LABEL, "label mismatch");
     expect_refused(&labelled, STR("\xf4\x02xy"), STREAM_LABEL, "label mismatch");
     expect_refused(&labelled, STR("\x06"), STREAM_LABEL, "label mismatch");
-    expect_refused(&open, STR("\x0a"), STREAM_OUTER, "Remote state is encrypted and encryption is not configured");
-    expect_refused(&secret, STR("\x06"), STREAM_OUTER, "Encryption is configured but remote state is not encrypted");
-    expect_refused(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER, "Remote node state is larger than limit");
-    expect_refused(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER, "No installed keys could decrypt the message");
+    expect_refused(&open, STR("\x0a"), STREAM_OUTER,
+                   "Remote state is encrypted and encryption is not configured");
+    expect_refused(&secret, STR("\x06"), STREAM_OUTER,
+                   "Encryption is configured but remote state is not encrypted");
+    expect_refused(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER,
+                   "Remote node state is larger than limit");
+    expect_refused(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER,
+                   "No installed keys could decrypt the message");
     expect_refused(&open, STR("\x09\xc1"), STREAM_OUTER, "msgpack decode error");
     expect_refused(&open,
                    STR("\x09\x81\xa4"
@@ -125,12 +132,16 @@ static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
     expect_refused(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x08\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x0d\xc1"), STREAM_BAD, "msgpack decode error");
-    expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD, "push/pull of a size that cannot be");
-    expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD, "push/pull of a size that cannot be");
-    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD,
+                   "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD,
+                   "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD,
+                   "push/pull of a size that cannot be");
     expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD,
                    "push/pull of a size that cannot be");
-    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD, "user message of a size that cannot be");
+    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD,
+                   "user message of a size that cannot be");
     expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD,
                    "user message of a size that cannot be");
     gossip_keyring_free(secret.keyring);
@@ -177,16 +188,20 @@ static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
     tls_frame_write_packet(&b, STR("x"), STR("msg"));
     tls_frame_write_stream(&b);
     tls_frame_write_packet(&b, STR("x"), STR("msg"));
-    assert_true(str_starts(buf_view(&b), packet) && str_starts(str_from(buf_view(&b), packet.n), stream));
+    assert_true(str_starts(buf_view(&b), packet) &&
+                str_starts(str_from(buf_view(&b), packet.n), stream));
     assert_true(str_eq(str_from(buf_view(&b), packet.n + stream.n), packet));
     for (size_t n = 0; n <= b.n; n++) {
         assert_int_equal(tls_frame_read(str_of(b.p, n), &f, &used, &why),
                          n < packet.n ? TLS_FRAME_MORE : TLS_FRAME_PACKET);
-        assert_true(n < packet.n || (used == packet.n && str_eq(f.from, STR("x")) && str_eq(f.msg, STR("msg"))));
+        assert_true(n < packet.n ||
+                    (used == packet.n && str_eq(f.from, STR("x")) && str_eq(f.msg, STR("msg"))));
     }
-    assert_int_equal(tls_frame_read(str_from(buf_view(&b), packet.n), &f, &used, &why), TLS_FRAME_STREAM);
+    assert_int_equal(tls_frame_read(str_from(buf_view(&b), packet.n), &f, &used, &why),
+                     TLS_FRAME_STREAM);
     assert_true(used == stream.n && f.from.n == 0 && f.msg.n == 0);
-    assert_int_equal(tls_frame_read(STR("\x0a\0\0\0\x28\x01\x0a\x06v0.1.0"), &f, &used, &why), TLS_FRAME_STREAM);
+    assert_int_equal(tls_frame_read(STR("\x0a\0\0\0\x28\x01\x0a\x06v0.1.0"), &f, &used, &why),
+                     TLS_FRAME_STREAM);
     assert_int_equal(tls_frame_read(STR("\0\x01\x01\0"), &f, &used, &why), TLS_FRAME_MORE);
     buf_deinit(&b);
 }
@@ -222,8 +237,12 @@ static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_
         const char *own, *theirs;
         bool same;
     } cases[] = {
-        { "\x01x\x02yz", "\x02yz\x01x", true }, { "\x01x\x02yz", "\x01x", false }, { "\x01x", "\x01y", false },
-        { "\x01x\x09", "\x01x", false },        { "\x01x", "\x01x\x09", false },   { "\x01x", "", false },
+        { "\x01x\x02yz", "\x02yz\x01x", true },
+        { "\x01x\x02yz", "\x01x", false },
+        { "\x01x", "\x01y", false },
+        { "\x01x\x09", "\x01x", false },
+        { "\x01x", "\x01x\x09", false },
+        { "\x01x", "", false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf own = { 0 }, theirs = { 0 }, want = { 0 }, got = { 0 };
@@ -281,8 +300,8 @@ static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state
         buf_reset(&file);
         buf_printf(&file, "%032d\n%0*d\n", 0, n, 0);
         assert_null(gossip_keyring_parse(buf_view(&file), &err));
-        assert_string_equal(err.text,
-                            n == 64 ? "line 2: key size must be 16, 24 or 32 bytes" : "line 2: not a key in base64");
+        assert_string_equal(err.text, n == 64 ? "line 2: key size must be 16, 24 or 32 bytes"
+                                              : "line 2: not a key in base64");
     }
     buf_deinit(&file);
 }
@@ -332,7 +351,8 @@ static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void 
     buf_be32(&wire, (uint32_t)plain.n + CRYPT_OVERHEAD);
     char head[5];
     memcpy(head, wire.p, sizeof head);
-    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, buf_view(&plain), str_of(head, sizeof head));
+    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, buf_view(&plain),
+               str_of(head, sizeof head));
     assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_BUSY);
     assert_int_equal(stream_read(&r, &s), STREAM_DONE);
     assert_int_equal(r.tail.n, BYTES);

@@ -134,8 +134,16 @@ static void alives_are_counted_by_peer(void **state)
 static void malformed_vsn_is_neither_taken_nor_passed_on(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "", "\1", "\1\5\2", "\1\5\2\0\0", "\0\0\0\0\0\0", "\5\1\2\0\0\0", "\1\5\7\0\0\0",
-                                       "\3\5\4\0\0\0", "\1\1\1\0\0\0", "\1\5\2\1\3\2" };
+    static const char *const bad[] = { "",
+                                       "\1",
+                                       "\1\5\2",
+                                       "\1\5\2\0\0",
+                                       "\0\0\0\0\0\0",
+                                       "\5\1\2\0\0\0",
+                                       "\1\5\7\0\0\0",
+                                       "\3\5\4\0\0\0",
+                                       "\1\1\1\0\0\0",
+                                       "\1\5\2\1\3\2" };
     static const size_t n[] = { 0, 1, 3, 5, 6, 6, 6, 6, 6, 6 };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY, str_of(bad[i], n[i]));
@@ -198,7 +206,8 @@ static void suspicion_of_self_is_refuted_with_the_next_incarnation(void **state)
             str_eq(alive.node, STR("self")))
             found = alive.incarnation == 41;
     assert_true(found);
-    one_accuse(&o, MSG_SUSPECT, "self", "a", 42); /* the very one that would be next: an equal one refutes nothing */
+    one_accuse(&o, MSG_SUSPECT, "self", "a",
+               42); /* the very one that would be next: an equal one refutes nothing */
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 43);
 }
@@ -228,7 +237,8 @@ static void suspicion_times_are_upstreams(void **state)
     assert_int_equal(suspicion_timeout_ms(3, 1000), 4000);
     assert_int_equal(suspicion_timeout_ms(10, 1000), 4000);
     assert_int_equal(suspicion_timeout_ms(100, 1000), 8000);
-    assert_int_equal(suspicion_timeout_ms(50, 1000), 4 * 1698); /* the factor is cut to thousandths */
+    assert_int_equal(suspicion_timeout_ms(50, 1000),
+                     4 * 1698); /* the factor is cut to thousandths */
     assert_int_equal(suspicion_duration_ms(4000, 0, 0), 4000);
     assert_int_equal(suspicion_duration_ms(4000, 0, 2), 24000);
     assert_int_equal(suspicion_duration_ms(4000, 1, 2), 11381);
@@ -441,8 +451,9 @@ static void a_tocsin_is_known_by_the_first_three_bytes_of_its_meta(void **state)
     static const struct {
         struct str meta;
         bool tocsin;
-    } cases[] = { { STR_INIT("tc\2more"), true }, { STR_INIT("tc"), false },   { STR_INIT("tc\1"), true },
-                  { STR_INIT("tc\0"), false },    { STR_INIT("tx\1"), false }, { STR_INIT(""), false } };
+    } cases[] = { { STR_INIT("tc\2more"), true }, { STR_INIT("tc"), false },
+                  { STR_INIT("tc\1"), true },     { STR_INIT("tc\0"), false },
+                  { STR_INIT("tx\1"), false },    { STR_INIT(""), false } };
     one_alive(&o, "a", 2, 1);
     for (uint32_t i = 0; i < ARRAY_LEN(cases); i++) {
         one_alive_full(&o, STR("a"), one_addr(2), 2 + i, cases[i].meta, (struct str){ NULL, 0 });
@@ -484,12 +495,14 @@ static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void 
     one_no_probes(&o);
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "a", 3, 2);
-    one_expect_log(&o, LOG_WARN, "Peer name a is in use at 10.0.0.2:9094, ignoring the node at 10.0.0.3:9094");
+    one_expect_log(&o, LOG_WARN,
+                   "Peer name a is in use at 10.0.0.2:9094, ignoring the node at 10.0.0.3:9094");
     one_accuse(&o, MSG_SUSPECT, "a", "b", 3);
     assert_true(incarnation_of("a") == 3 && gauge_get(&o.stats.members) == 2);
     one_accuse(&o, MSG_DEAD, "a", "b", 2);
     one_pass(&o, 4000);
-    one_expect_log(&o, LOG_INFO, "Peer a did not refute the suspicion and is declared dead (reporters: 1)");
+    one_expect_log(&o, LOG_INFO,
+                   "Peer a did not refute the suspicion and is declared dead (reporters: 1)");
     one_accuse(&o, MSG_SUSPECT, "a", "b", 9);
     assert_true(one_node_state(&o, "a") == GOSSIP_DEAD && gauge_get(&o.stats.members) == 1);
     one_alive(&o, "a", 2, 4);
@@ -497,7 +510,8 @@ static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void 
     assert_int_equal(incarnation_of("a"), 6);
 }
 
-static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on(void **state)
+static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on(
+    void **state)
 {
     (void)state;
     char long_name[GOSSIP_NAME_BYTES_MAX + 2] = { 0 };
@@ -524,7 +538,8 @@ static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_
     assert_int_equal(one_node_state(&o, "n2"), GOSSIP_DEAD);
 }
 
-static void a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds(void **state)
+static void a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds(
+    void **state)
 {
     (void)state;
     const struct str name = STR("a");

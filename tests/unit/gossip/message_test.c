@@ -36,7 +36,9 @@ static void keys_are_written_in_byte_order_and_strings_raw(void **state)
 static void empty_source_fields_are_left_out(void **state)
 {
     (void)state;
-    struct msg_ping m = { .node = STR("a"), .seq = 1, .source_addr = STR_EMPTY, .source_node = STR_EMPTY };
+    struct msg_ping m = {
+        .node = STR("a"), .seq = 1, .source_addr = STR_EMPTY, .source_node = STR_EMPTY
+    };
     msg_ping_encode(&out, &m);
     assert_true(str_eq(buf_view(&out), B("\x00\x82\xa4Node\xa1"
                                          "a\xa5SeqNo\x01")));
@@ -48,13 +50,15 @@ static void every_integer_form_is_read(void **state)
     (void)state;
     struct msg_push_pull m;
     size_t used;
-    struct str signed16 = B("\x83\xa4Join\xc3\xa5Nodes\xd1\x01\x2c\xacUserStateLen\xd2\x00\x01\x00\x00");
+    struct str signed16 =
+        B("\x83\xa4Join\xc3\xa5Nodes\xd1\x01\x2c\xacUserStateLen\xd2\x00\x01\x00\x00");
     assert_int_equal(msg_push_pull_decode(signed16, &m, &used), MSG_OK);
     assert_true(m.join);
     assert_int_equal(m.nodes, 300);
     assert_int_equal(m.user_state_bytes, 65536);
     assert_int_equal(used, signed16.n);
-    struct str mixed = B("\xde\x00\x03\xd9\x05Nodes\xd3\x00\x00\x00\x00\x00\x00\x00\x05\xacUserStateLen\xcf\x00\x00\x00\x00\x00\x00\x00\x09\xa4Join\x01");
+    struct str mixed = B("\xde\x00\x03\xd9\x05Nodes\xd3\x00\x00\x00\x00\x00\x00\x00\x05\xacUserStat"
+                         "eLen\xcf\x00\x00\x00\x00\x00\x00\x00\x09\xa4Join\x01");
     assert_int_equal(msg_push_pull_decode(mixed, &m, &used), MSG_OK);
     assert_int_equal(m.nodes, 5);
     assert_int_equal(m.user_state_bytes, 9);
@@ -67,8 +71,10 @@ static void strings_come_raw_str8_bin_or_nil_and_unknown_keys_are_skipped(void *
     struct msg_alive m;
     struct str odd = B("\x88\xa4Node\xc4\x01"
                        "a\xa4"
-                       "Addr\xc5\x00\x04\x0a\x00\x00\x01\xa5Other\x82\x01\x93\x01\x02\xc0\x02\xcb\x00\x00\x00\x00\x00\x00\x00\x00"
-                       "\xabIncarnation\xd0\x05\xa4Meta\xc0\xa4Port\xcd\x23\x86\xa3Vsn\xd9\x06\x01\x05\x02\x00\x00\x00\xa1z\xc2");
+                       "Addr\xc5\x00\x04\x0a\x00\x00\x01\xa5Other\x82\x01\x93\x01\x02\xc0\x02\xcb"
+                       "\x00\x00\x00\x00\x00\x00\x00\x00"
+                       "\xabIncarnation\xd0\x05\xa4Meta\xc0\xa4Port\xcd\x23\x86\xa3Vsn\xd9\x06\x01"
+                       "\x05\x02\x00\x00\x00\xa1z\xc2");
     assert_true(msg_alive_decode(odd, &m));
     assert_true(str_eq(m.node, STR("a")));
     assert_int_equal(m.addr.n, 4);
@@ -94,7 +100,11 @@ static void cut_messages_are_short_and_wrong_ones_bad(void **state)
 {
     (void)state;
     struct msg_node node;
-    struct msg_node m = { .name = STR("a"), .addr = B("\x0a\x00\x00\x01"), .port = 9094, .incarnation = 200, .state = 3,
+    struct msg_node m = { .name = STR("a"),
+                          .addr = B("\x0a\x00\x00\x01"),
+                          .port = 9094,
+                          .incarnation = 200,
+                          .state = 3,
                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     size_t used;
     msg_node_encode(&out, &m);
@@ -132,15 +142,18 @@ static void parts_and_full_states_round_trip(void **state)
     assert_true(str_eq(buf_view(&out), B("\x0a\x05\x0a\x03sil\x0a\x05\x0a\x03nfl")));
     gossip_full_state_add(&out, STR("x"), STR("data"));
     rest = buf_view(&out);
-    assert_true(gossip_full_state_next(&rest, &key, &data, &bad) && str_eq(key, STR("sil")) && data.n == 0);
+    assert_true(gossip_full_state_next(&rest, &key, &data, &bad) && str_eq(key, STR("sil")) &&
+                data.n == 0);
     assert_true(gossip_full_state_next(&rest, &key, &data, &bad) && str_eq(key, STR("nfl")));
-    assert_true(gossip_full_state_next(&rest, &key, &data, &bad) && str_eq(key, STR("x")) && str_eq(data, STR("data")));
+    assert_true(gossip_full_state_next(&rest, &key, &data, &bad) && str_eq(key, STR("x")) &&
+                str_eq(data, STR("data")));
     assert_false(gossip_full_state_next(&rest, &key, &data, &bad));
     assert_false(bad);
     assert_false(gossip_part_decode(B("\x0a\x05"), &key, &data));
     assert_false(gossip_part_decode(B("\x08\x05"), &key, &data)); /* field 1 as a number */
     assert_true(gossip_part_decode(B("\x0a\x01k\x1a\x01z\x12\x01"
-                                     "d"), &key, &data)); /* field 3 is skipped */
+                                     "d"),
+                                   &key, &data)); /* field 3 is skipped */
     assert_true(str_eq(key, STR("k")) && str_eq(data, STR("d")));
 }
 
@@ -149,7 +162,8 @@ static void addresses_print_as_go_does(void **state)
     (void)state;
     char text[GOSSIP_ADDR_TEXT_MAX];
     struct gossip_addr a;
-    static const char *const same[] = { "127.0.0.1:9094", "[::1]:9094", "[2001:db8::1:0:0:1]:65535", "0.0.0.0:0",
+    static const char *const same[] = { "127.0.0.1:9094", "[::1]:9094", "[2001:db8::1:0:0:1]:65535",
+                                        "0.0.0.0:0",
                                         "[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535" };
     for (size_t i = 0; i < ARRAY_LEN(same); i++) {
         assert_true(gossip_addr_parse(str_c(same[i]), &a));
@@ -157,7 +171,8 @@ static void addresses_print_as_go_does(void **state)
     }
     assert_true(gossip_addr_parse(STR("[::ffff:10.1.2.3]:1"), &a));
     assert_int_equal(a.ip_bytes, 4);
-    static const char *const bad[] = { "", "1.2.3.4", "host:1", "1.2.3.4:65536", "1.2.3.4:-1", "[::1:1", ":9094", "1.2.3:1" };
+    static const char *const bad[] = { "",           "1.2.3.4", "host:1", "1.2.3.4:65536",
+                                       "1.2.3.4:-1", "[::1:1",  ":9094",  "1.2.3:1" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         assert_false(gossip_addr_parse(str_c(bad[i]), &a));
 }
@@ -208,7 +223,8 @@ static void a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte(void 
         { STR_INIT("\xdd\0\0\0\x03"), 3 },
         { STR_INIT("\xde\0\x03"), 6 },
         { STR_INIT("\xdf\0\0\0\x03"), 6 },
-        { STR_INIT("\xdc\x0f\xfd"), 4093 }, /* with the map, the key and itself: as many values as are taken */
+        { STR_INIT("\xdc\x0f\xfd"),
+          4093 }, /* with the map, the key and itself: as many values as are taken */
     };
     struct msg_node node;
     size_t used;
@@ -227,7 +243,9 @@ static void a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte(void 
         }
     }
     for (const char *never = "\xc1\xc7\xc8\xc9"; *never; never++)
-        assert_int_equal(msg_node_decode(str_of((char[]){ '\x81', '\xa1', 'x', *never }, 4), &node, &used), MSG_BAD);
+        assert_int_equal(
+            msg_node_decode(str_of((char[]){ '\x81', '\xa1', 'x', *never }, 4), &node, &used),
+            MSG_BAD);
 }
 
 #define T(f) cmocka_unit_test_setup(f, reset)

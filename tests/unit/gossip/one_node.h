@@ -3,11 +3,11 @@
 #ifndef TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 #define TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "gossip/gossip_int.h"
 
@@ -77,7 +77,8 @@ static void one_new_with(struct one *o, struct gossip_config *config)
     gossip_stats_init(&o->stats);
     o->now.ms = 1000;
     o->next_accept = 2;
-    o->seal = (struct seal){ .label = config->label, .keyring = config->keyring, .nonce = config->nonce };
+    o->seal =
+        (struct seal){ .label = config->label, .keyring = config->keyring, .nonce = config->nonce };
     o->g = gossip_new(config, &o->stats, &err);
     assert_non_null(o->g);
     struct gossip_event ev = { .kind = GOSSIP_START };
@@ -139,11 +140,16 @@ UNUSED static void one_packet(struct one *o, struct gossip_addr from, struct str
 }
 
 /* Messages from node n (at one_addr(n)). */
-UNUSED static void one_alive_full(struct one *o, struct str name, struct gossip_addr addr, uint32_t inc, struct str meta, struct str vsn)
+UNUSED static void one_alive_full(struct one *o, struct str name, struct gossip_addr addr,
+                                  uint32_t inc, struct str meta, struct str vsn)
 {
     struct buf b = { 0 };
-    struct msg_alive m = { .node = name, .addr = str_of((const char *)addr.ip, addr.ip_bytes), .port = addr.port,
-                           .incarnation = inc, .meta = meta, .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+    struct msg_alive m = { .node = name,
+                           .addr = str_of((const char *)addr.ip, addr.ip_bytes),
+                           .port = addr.port,
+                           .incarnation = inc,
+                           .meta = meta,
+                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     msg_alive_encode(&b, &m);
     if (vsn.p) { /* any bytes for Vsn: it is the last field */
         buf_truncate(&b, b.n - 1 - VSN_BYTES);
@@ -161,7 +167,8 @@ UNUSED static void one_tocsin(struct one *o, const char *name, unsigned n)
 {
     one_alive_full(o, str_c(name), one_addr(n), 1, STR(GOSSIP_META), (struct str){ NULL, 0 });
 }
-UNUSED static void one_accuse(struct one *o, enum message_type type, const char *node, const char *from, uint32_t inc)
+UNUSED static void one_accuse(struct one *o, enum message_type type, const char *node,
+                              const char *from, uint32_t inc)
 {
     struct buf b = { 0 };
     struct msg_accuse m = { .node = str_c(node), .from = str_c(from), .incarnation = inc };
@@ -179,7 +186,8 @@ UNUSED static void one_user(struct one *o, struct str key, struct str data)
     buf_deinit(&b);
 }
 
-UNUSED static void one_command(struct one *o, enum gossip_event_kind kind, struct str key, struct str bytes)
+UNUSED static void one_command(struct one *o, enum gossip_event_kind kind, struct str key,
+                               struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .key = key, .bytes = bytes };
     one_step(o, &ev);
@@ -188,12 +196,15 @@ UNUSED static void one_command(struct one *o, enum gossip_event_kind kind, struc
 /* Streams. */
 UNUSED static uint64_t one_accept(struct one *o, unsigned from)
 {
-    struct gossip_event ev = { .kind = GOSSIP_STREAM_ACCEPTED, .stream = o->next_accept, .addr = one_addr(from) };
+    struct gossip_event ev = { .kind = GOSSIP_STREAM_ACCEPTED,
+                               .stream = o->next_accept,
+                               .addr = one_addr(from) };
     o->next_accept += 2;
     one_step(o, &ev);
     return ev.stream;
 }
-UNUSED static void one_stream(struct one *o, enum gossip_event_kind kind, uint64_t stream, struct str bytes)
+UNUSED static void one_stream(struct one *o, enum gossip_event_kind kind, uint64_t stream,
+                              struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .stream = stream, .bytes = bytes };
     one_step(o, &ev);
@@ -205,7 +216,8 @@ UNUSED static void one_state(struct one *o, uint64_t tag, struct str state)
 }
 
 /* The first effect of a kind in the last step, or NULL. */
-UNUSED static const struct gossip_effect *one_effect(const struct one *o, enum gossip_effect_kind kind)
+UNUSED static const struct gossip_effect *one_effect(const struct one *o,
+                                                     enum gossip_effect_kind kind)
 {
     for (size_t i = 0; i < o->out.count; i++)
         if (o->out.effects[i].kind == kind)

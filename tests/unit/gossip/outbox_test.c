@@ -82,9 +82,9 @@ static void a_node_is_taken_if_each_understands_what_the_other_speaks(void **sta
         char name[16];
         snprintf(name, sizeof name, "n%u", i);
         one_alive_full(&o, str_c(name), one_addr(100 + i), 1, STR_EMPTY, str_of(v, VSN_BYTES));
-        assert_int_equal(one_node_state(&o, name) == GOSSIP_ALIVE, v[0] <= 2 && v[1] >= 2 && v[2] >= v[0] &&
-                                                                       v[2] <= v[1] && v[2] >= 1 && v[2] <= 5 &&
-                                                                       v[3] == 0 && v[5] == 0);
+        assert_int_equal(one_node_state(&o, name) == GOSSIP_ALIVE,
+                         v[0] <= 2 && v[1] >= 2 && v[2] >= v[0] && v[2] <= v[1] && v[2] >= 1 &&
+                             v[2] <= 5 && v[3] == 0 && v[5] == 0);
         one_forget(&o);
     }
 }
@@ -105,8 +105,10 @@ static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
     one_tocsin(&o, "new", 2);
     one_command(&o, GOSSIP_BROADCAST, STR("sil"), STR("x"));
     assert_int_equal(checksums(), 1);
-    one_step(&o, &(struct gossip_event){
-                     .kind = GOSSIP_SEND, .name = STR("new"), .key = STR("tocsin.x"), .bytes = STR("x") });
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND,
+                                         .name = STR("new"),
+                                         .key = STR("tocsin.x"),
+                                         .bytes = STR("x") });
     assert_int_equal(checksums(), 1);
     one_alive_full(&o, STR("old"), one_addr(3), 1, STR_EMPTY, STR("\1\4\2\0\0\0"));
     one_pass(&o, 200);
@@ -120,7 +122,8 @@ static void a_suspects_ping_has_a_checksum_if_it_reads_that(void **state)
     for (unsigned old = 0; old < 2; old++) {
         stop(state);
         one_new(&o);
-        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY, old ? STR("\1\4\2\0\0\0") : STR("\1\5\2\0\0\0"));
+        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY,
+                       old ? STR("\1\4\2\0\0\0") : STR("\1\5\2\0\0\0"));
         one_pass(&o, 800);
         one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
         timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
@@ -140,7 +143,8 @@ static void a_datagram_has_64_kib_at_most(void **state)
         assert_int_equal(counter_get(&o.stats.packets_dropped_bad), more);
     }
     one_packet(&o, one_addr(2), STR_EMPTY);
-    assert_true(counter_get(&o.stats.packets_dropped_bad) == 2 && counter_get(&o.stats.packets_received) == 3);
+    assert_true(counter_get(&o.stats.packets_dropped_bad) == 2 &&
+                counter_get(&o.stats.packets_received) == 3);
 }
 
 /* ---- what waits ---- */
@@ -150,7 +154,8 @@ static void changes_do_not_wait_for_the_gap_once_they_fill_a_queue(void **state)
     (void)state;
     const struct str record = STR("twenty-eight bytes of record");
     one_tocsin(&o, "t", 2);
-    for (unsigned i = 0; i <= GOSSIP_QUEUE_MAX; i++) { /* the first goes at once, and the gap begins */
+    for (unsigned i = 0; i <= GOSSIP_QUEUE_MAX;
+         i++) { /* the first goes at once, and the gap begins */
         one_command(&o, GOSSIP_BROADCAST, STR("tocsin.x"), record);
         assert_int_equal(o.out.count > 0, i % GOSSIP_QUEUE_MAX == 0);
     }
@@ -161,9 +166,10 @@ static void send_long(unsigned number)
 {
     char bytes[1500] = { 0 };
     memcpy(bytes, &number, sizeof number);
-    one_step(&o,
-             &(struct gossip_event){
-                 .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = str_of(bytes, sizeof bytes) });
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND,
+                                         .name = STR("t"),
+                                         .key = STR("tocsin.x"),
+                                         .bytes = str_of(bytes, sizeof bytes) });
 }
 
 /* Opens the stream, and ends it; returns the number of the message that was written. */
@@ -181,7 +187,8 @@ static unsigned receive_long(uint64_t stream)
     return number;
 }
 
-static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone(void **state)
+static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone(
+    void **state)
 {
     (void)state;
     enum { WAITING = 20, SENT = GOSSIP_OUTBOX_MAX + 190 };

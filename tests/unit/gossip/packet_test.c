@@ -77,7 +77,8 @@ static void cut_compound_gives_what_is_whole(void **state)
 static void empty_units_are_left_out(void **state)
 {
     (void)state;
-    struct seen s = walk_all(str_of("\x07\x02\x00\x00\x00\x02\x0b\x80", 8)); /* an empty part, then a nack */
+    struct seen s =
+        walk_all(str_of("\x07\x02\x00\x00\x00\x02\x0b\x80", 8)); /* an empty part, then a nack */
     assert_int_equal(s.count, 1);
     assert_true(s.bad);
     struct buf b = { 0 };
@@ -86,7 +87,8 @@ static void empty_units_are_left_out(void **state)
     assert_int_equal(s.count, 0);
     assert_true(s.bad);
     struct str plain;
-    assert_int_equal(packet_open(&plain_seal, &scratch, str_of("\x0c\x00\x00\x00\x00", 5), &plain), UNSEAL_BAD);
+    assert_int_equal(packet_open(&plain_seal, &scratch, str_of("\x0c\x00\x00\x00\x00", 5), &plain),
+                     UNSEAL_BAD);
     assert_int_equal(packet_open(&plain_seal, &scratch, STR_EMPTY, &plain), UNSEAL_BAD);
     buf_deinit(&b);
 }
@@ -195,7 +197,8 @@ static void labels_must_be_equal_and_whole(void **state)
     assert_int_equal(packet_open(&plain_seal, &scratch, buf_view(&b), &plain), UNSEAL_LABEL);
     assert_int_equal(packet_open(&prod, &scratch, STR("\x0b\x80"), &plain), UNSEAL_LABEL);
     assert_int_equal(packet_open(&prod, &scratch, STR("\xf4\x04pro"), &plain), UNSEAL_LABEL);
-    assert_int_equal(packet_open(&plain_seal, &scratch, str_of("\xf4\x00\x0b\x80", 4), &plain), UNSEAL_LABEL);
+    assert_int_equal(packet_open(&plain_seal, &scratch, str_of("\xf4\x00\x0b\x80", 4), &plain),
+                     UNSEAL_LABEL);
     assert_int_equal(packet_open(&plain_seal, &scratch, STR("\xf4"), &plain), UNSEAL_LABEL);
     buf_deinit(&b);
 }
@@ -210,9 +213,14 @@ static void encrypted_packets_open_with_any_key_of_the_ring(void **state)
 {
     (void)state;
     struct err err;
-    struct str old_keys[] = { STR("0123456789abcdef") }, both[] = { STR("0123456789abcdef0123456789abcdef"), STR("0123456789abcdef") };
-    struct seal old = { .label = STR("l"), .keyring = gossip_keyring_of(old_keys, 1, &err), .nonce = nonce_of_sevens };
-    struct seal next = { .label = STR("l"), .keyring = gossip_keyring_of(both, 2, &err), .nonce = nonce_of_sevens };
+    struct str old_keys[] = { STR("0123456789abcdef") },
+               both[] = { STR("0123456789abcdef0123456789abcdef"), STR("0123456789abcdef") };
+    struct seal old = { .label = STR("l"),
+                        .keyring = gossip_keyring_of(old_keys, 1, &err),
+                        .nonce = nonce_of_sevens };
+    struct seal next = { .label = STR("l"),
+                         .keyring = gossip_keyring_of(both, 2, &err),
+                         .nonce = nonce_of_sevens };
     struct buf b = { 0 };
     struct str plain;
     assert_int_equal(seal_overhead(&old), 29 + 3);
@@ -261,7 +269,9 @@ static void key_files_are_checked_line_by_line(void **state)
 {
     (void)state;
     struct err err;
-    struct gossip_keyring *k = gossip_keyring_parse(STR("# keys\n\nMDEyMzQ1Njc4OWFiY2RlZg==\r\nMDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"), &err);
+    struct gossip_keyring *k = gossip_keyring_parse(
+        STR("# keys\n\nMDEyMzQ1Njc4OWFiY2RlZg==\r\nMDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"),
+        &err);
     assert_non_null(k);
     assert_int_equal(k->count, 2);
     gossip_keyring_free(k);
@@ -340,7 +350,8 @@ static void a_label_alone_is_no_packet(void **state)
     struct str plain;
     assert_int_equal(packet_open(&s, &scratch, STR("\xf4\1l"), &plain), UNSEAL_BAD);
     assert_int_equal(packet_open(&s, &scratch, STR("\xf4\2l"), &plain), UNSEAL_LABEL);
-    assert_int_equal(packet_open(&s, &scratch, STR("\xf4\1l\x0c"), &plain), UNSEAL_OK); /* too short for a checksum */
+    assert_int_equal(packet_open(&s, &scratch, STR("\xf4\1l\x0c"), &plain),
+                     UNSEAL_OK); /* too short for a checksum */
     assert_true(str_eq(plain, STR("\x0c")));
 }
 

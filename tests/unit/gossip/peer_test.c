@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "gossip/peer.h"
 
@@ -84,7 +84,12 @@ static void resolved(uint64_t tag, bool ok, size_t n, ...)
     for (size_t i = 0; i < n; i++)
         addrs[i] = addr(va_arg(ap, unsigned));
     va_end(ap);
-    struct peer_event ev = { .kind = PEER_RESOLVED, .tag = tag, .ok = ok, .addrs = addrs, .addrs_count = n, .bytes = STR("no such host") };
+    struct peer_event ev = { .kind = PEER_RESOLVED,
+                             .tag = tag,
+                             .ok = ok,
+                             .addrs = addrs,
+                             .addrs_count = n,
+                             .bytes = STR("no such host") };
     step(&ev);
 }
 
@@ -156,7 +161,8 @@ static void settling_ends_with_its_timeout(void **state)
     size_t ready = 0;
     for (unsigned i = 0; i < 29; i++) {
         ready += pass(2000, PEER_READY);
-        member(PEER_MEMBER_JOINED, (char[]){ 'a', (char)('a' + i % 26), (char)('a' + i / 26), 0 }, i + 2);
+        member(PEER_MEMBER_JOINED, (char[]){ 'a', (char)('a' + i % 26), (char)('a' + i / 26), 0 },
+               i + 2);
     }
     assert_int_equal(ready, 0);
     assert_int_equal(pass(2000, PEER_READY), 1); /* 60 s */
@@ -168,7 +174,9 @@ static void settling_begins_with_the_first_join_and_ends_after_the_last(void **s
     static const struct {
         bool first_ok;
         int64_t last_ms, then_ms;
-    } cases[] = { { true, 7000, 3000 }, { true, 11000, 1000 }, { true, 61000, 0 }, { false, 7000, 10000 } };
+    } cases[] = {
+        { true, 7000, 3000 }, { true, 11000, 1000 }, { true, 61000, 0 }, { false, 7000, 10000 }
+    };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         if (i)
             stop(state);
@@ -190,7 +198,8 @@ static void who_is_missing_is_told_once_and_so_is_the_return(void **state)
     begin(NULL, 0);
     member(PEER_MEMBER_JOINED, "b", 2);
     assert_int_equal(count(PEER_LOG), 0);
-    step(&(struct peer_event){ .kind = PEER_MEMBER_LEFT, .name = STR("b"), .addr = addr(2), .dead = true });
+    step(&(struct peer_event){
+        .kind = PEER_MEMBER_LEFT, .name = STR("b"), .addr = addr(2), .dead = true });
     assert_int_equal(count(PEER_LOG), 1);
     assert_int_equal(first(PEER_LOG)->level, LOG_WARN);
     assert_true(str_starts(first(PEER_LOG)->bytes, STR("b is missing")));
@@ -396,7 +405,8 @@ static void after_stop_nothing_is_tried(void **state)
 static void peers_without_a_port_are_refused(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "host", "host:", "host:0", "host:x", "1.2.3.4", "::1", "host:70000" };
+    static const char *const bad[] = { "host",    "host:", "host:0",    "host:x",
+                                       "1.2.3.4", "::1",   "host:70000" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct err err;
         struct str text = str_c(bad[i]);
@@ -483,7 +493,8 @@ static void who_comes_back_has_one_turn(void **state)
 static void silence_before_the_verdict_counts(void **state)
 {
     (void)state;
-    assert_int_equal(peer_linger_ms(15000, 1000), 11000); /* upstream's defaults: four intervals of suspicion */
+    assert_int_equal(peer_linger_ms(15000, 1000),
+                     11000); /* upstream's defaults: four intervals of suspicion */
     assert_int_equal(peer_linger_ms(3000, 1000), 0);
 }
 
@@ -526,7 +537,8 @@ static void joins_are_logged_and_counted_by_what_they_were_for(void **state)
     resolved(first(PEER_RESOLVE)->tag, false, 0);
     join_result(first(PEER_JOIN_NAME)->tag, false);
     expect_log(LOG_WARN, "refresh failure for  why");
-    assert_true(counter_get(&stats.refresh_join_failed) == 1 && counter_get(&stats.refresh_join) == 0);
+    assert_true(counter_get(&stats.refresh_join_failed) == 1 &&
+                counter_get(&stats.refresh_join) == 0);
     wake_after(5000);
     assert_int_equal(count(PEER_JOIN), 1);
     wake_after(10000);
@@ -548,7 +560,8 @@ static void an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty(voi
     assert_true(count(PEER_RESOLVE) == 1 && first(PEER_RESOLVE)->port == 3);
     wake_after(13000);
     assert_true(out.count == 1 && out.effects[0].kind == PEER_FATAL);
-    assert_true(str_eq(out.effects[0].bytes, STR("unable to initialize gossip mesh: no address for peer empty:3")));
+    assert_true(str_eq(out.effects[0].bytes,
+                       STR("unable to initialize gossip mesh: no address for peer empty:3")));
     assert_int_equal(peer_deadline(p).ms, MONO_NEVER.ms);
 }
 
@@ -561,8 +574,11 @@ static void addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins(vo
     begin((const char *[]){ "a:65535", "b:2" }, 2);
     const uint64_t tag = first(PEER_RESOLVE)->tag;
     resolved(tag + 1, true, 1, 2u);
-    step(&(struct peer_event){
-        .kind = PEER_RESOLVED, .tag = tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
+    step(&(struct peer_event){ .kind = PEER_RESOLVED,
+                               .tag = tag,
+                               .ok = true,
+                               .addrs = addrs,
+                               .addrs_count = ARRAY_LEN(addrs) });
     assert_true(count(PEER_JOIN) == 256 && first(PEER_JOIN)->addr.port == 65535 &&
                 gauge_get(&stats.failed_peers) == PEER_ADDRS_MAX + 1);
     for (uint64_t i = 0; i < 256; i++)
@@ -598,8 +614,10 @@ static void intervals_of_zero_switch_their_tasks_off(void **state)
 {
     (void)state;
     struct err err;
-    p = peer_new(&(struct peer_config){ .name = STR("m"), .gossip_interval_ms = 200, .settle_timeout_ms = 500 }, &stats,
-                 &err);
+    p = peer_new(&(struct peer_config){ .name = STR("m"),
+                                        .gossip_interval_ms = 200,
+                                        .settle_timeout_ms = 500 },
+                 &stats, &err);
     step(&(struct peer_event){ .kind = PEER_START });
     wake_after(500);
     expect_log(LOG_INFO, "gossip not settled but continuing anyway elapsed=0.500s");
@@ -613,20 +631,23 @@ static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
     (void)state;
     begin_lingering(NULL, 0, 11000);
     for (unsigned i = 0; i < 66; i++)
-        member(PEER_MEMBER_JOINED, (char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, 2 + i);
+        member(PEER_MEMBER_JOINED, (char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 },
+               2 + i);
     for (unsigned i = 0; i < 65; i++)
         leave((char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, true);
     const struct peer_view view = turns(66, 33);
     for (size_t i = 1; i < view.turns_count; i++)
         assert_true(str_cmp(view.turns[i - 1], view.turns[i]) < 0);
     member(PEER_MEMBER_UPDATED, "m", 200);
-    assert_true(counter_get(&stats.updated) == 1 && str_eq(turns(66, 33).members[1].address, STR("10.0.0.200:9094")));
+    assert_true(counter_get(&stats.updated) == 1 &&
+                str_eq(turns(66, 33).members[1].address, STR("10.0.0.200:9094")));
     member(PEER_MEMBER_JOINED, "z0", 201);
     expect_log(LOG_INFO, "z0 is back");
     for (int i = 0; i < 100; i++) /* lines stay until the reset */
         peer_step(p, now,
-                  &(struct peer_event){
-                      .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED, .name = STR("x"), .addr = addr(9) },
+                  &(struct peer_event){ .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED,
+                                        .name = STR("x"),
+                                        .addr = addr(9) },
                   &out);
     expect_log(LOG_INFO, "z0 is back");
 }
@@ -645,7 +666,8 @@ static void a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again
     assert_int_equal(pass(15000, PEER_RESOLVE), 1);
 }
 
-static void empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are(void **state)
+static void empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are(
+    void **state)
 {
     (void)state;
     begin((const char *[]){ "a:1", "b:2" }, 2);
@@ -696,7 +718,8 @@ static void a_refresh_takes_256_addresses_of_a_name(void **state)
                                .ok = true,
                                .addrs = addrs,
                                .addrs_count = ARRAY_LEN(addrs) });
-    assert_true(count(PEER_JOIN) == 1 && gossip_addr_eq(first(PEER_JOIN)->addr, addr(PEER_ADDRS_MAX - 1)));
+    assert_true(count(PEER_JOIN) == 1 &&
+                gossip_addr_eq(first(PEER_JOIN)->addr, addr(PEER_ADDRS_MAX - 1)));
     join_result(first(PEER_JOIN)->tag, true);
     expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");
 }
@@ -707,7 +730,8 @@ static void at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name(v
     begin((const char *[]){ "quick:1", "slow:2" }, 2);
     resolved(first(PEER_RESOLVE)->tag, true, 1, 2u);
     wake_after(15000);
-    assert_true(count(PEER_JOIN) == 1 && count(PEER_JOIN_NAME) == 1 && first(PEER_JOIN_NAME)->port == 2);
+    assert_true(count(PEER_JOIN) == 1 && count(PEER_JOIN_NAME) == 1 &&
+                first(PEER_JOIN_NAME)->port == 2);
 }
 
 static void the_end_of_one_that_is_a_member_changes_nothing(void **state)

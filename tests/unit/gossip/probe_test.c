@@ -88,7 +88,8 @@ static void an_unanswered_probe_asks_others_then_suspects(void **state)
     one_pass(&o, 1);
     assert_int_equal(one_sent(&o, MSG_INDIRECT_PING), 3);
     struct msg_indirect_ping m;
-    assert_true(msg_indirect_ping_decode(buf_view(&one_sent_first(&o, MSG_INDIRECT_PING)->body), &m));
+    assert_true(
+        msg_indirect_ping_decode(buf_view(&one_sent_first(&o, MSG_INDIRECT_PING)->body), &m));
     assert_int_equal(m.seq, seq);
     assert_true(m.nack && str_eq(m.node, STR("a")) && m.port == 9094);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
@@ -246,7 +247,10 @@ static void a_third_partys_address_gets_few_and_small_answers(void **state)
 {
     (void)state;
     struct gossip_addr victim = gossip_addr_v4(0x08080808, 53);
-    struct msg_ping m = { .node = STR("self"), .seq = 9, .source_addr = str_of((const char *)victim.ip, 4), .source_port = 53 };
+    struct msg_ping m = { .node = STR("self"),
+                          .seq = 9,
+                          .source_addr = str_of((const char *)victim.ip, 4),
+                          .source_port = 53 };
     for (unsigned i = 0; i < 20; i++)
         one_alive(&o, (char[]){ 'n', (char)('a' + i), 0 }, 10 + i, 1); /* plenty to piggyback */
     one_forget(&o);
@@ -254,7 +258,8 @@ static void a_third_partys_address_gets_few_and_small_answers(void **state)
     for (unsigned i = 0; i < 500; i++) {
         ping_from(one_addr(3), m);
         for (size_t k = 0; k < o.out.count; k++)
-            if (o.out.effects[k].kind == GOSSIP_SEND_PACKET && gossip_addr_eq(o.out.effects[k].addr, victim))
+            if (o.out.effects[k].kind == GOSSIP_SEND_PACKET &&
+                gossip_addr_eq(o.out.effects[k].addr, victim))
                 bytes += o.out.effects[k].bytes.n;
     }
     assert_true(one_sent(&o, MSG_ACK) <= GOSSIP_STRANGERS_PER_S);
@@ -285,7 +290,10 @@ static void one_packet_gets_a_bounded_number_of_answers(void **state)
 static void indirect_ping(uint32_t seq, bool nack, unsigned from, struct gossip_addr target)
 {
     struct buf b = { 0 };
-    struct msg_indirect_ping m = { .node = STR("x"), .seq = seq, .nack = nack, .port = target.port,
+    struct msg_indirect_ping m = { .node = STR("x"),
+                                   .seq = seq,
+                                   .nack = nack,
+                                   .port = target.port,
                                    .target = str_of((const char *)target.ip, 4) };
     msg_indirect_ping_encode(&b, &m);
     one_packet(&o, one_addr(from), buf_view(&b));
@@ -377,9 +385,10 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
     static const struct {
         const char *vsn; /* of the two others */
         unsigned nacks, health;
-    } cases[] = {
-        { "\1\4\2\0\0\0", 0, 2 }, { "\1\4\2\0\0\0", 2, 0 }, { "\1\4\2\0\0\0", 3, 0 }, { "\1\3\2\0\0\0", 1, 1 }
-    };
+    } cases[] = { { "\1\4\2\0\0\0", 0, 2 },
+                  { "\1\4\2\0\0\0", 2, 0 },
+                  { "\1\4\2\0\0\0", 3, 0 },
+                  { "\1\3\2\0\0\0", 1, 1 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++, one_free(&o), one_new(&o)) {
         one_alive(&o, "a", 2, 1);
         const uint32_t seq = until_ping();
@@ -407,9 +416,11 @@ static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **
     for (unsigned round = 0; round < 3; round++) {
         one_forget(&o);
         const uint32_t seq = until_ping();
-        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED, .addr = one_addr(round == 1 ? 2 : 3) });
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED,
+                                             .addr = one_addr(round == 1 ? 2 : 3) });
         assert_int_equal(one_effects(&o, GOSSIP_DIAL), round == 1);
-        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED, .addr = one_addr(round == 1 ? 2 : 3) });
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED,
+                                             .addr = one_addr(round == 1 ? 2 : 3) });
         ack(seq + 1);
         assert_int_equal(o.out.count, 0);
         ack(seq);
@@ -417,7 +428,8 @@ static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **
         ack(seq);
         assert_int_equal(o.g->health, round == 2 ? 1 : 2);
     }
-    assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
+    assert_int_equal(
+        metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
 }
 
 static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **state)
@@ -433,8 +445,10 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
         const uint64_t id = one_effect(&o, GOSSIP_DIAL)->stream;
         one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
         buf_str(&r.raw, one_effect(&o, GOSSIP_WRITE)->bytes);
-        assert_true(stream_read(&r, &o.seal) == STREAM_DONE && msg_ping_decode(str_from(r.body, 1), &ping));
-        assert_true(ping.seq == seq && str_eq(ping.node, STR("a")) && str_eq(ping.source_node, STR("self")));
+        assert_true(stream_read(&r, &o.seal) == STREAM_DONE &&
+                    msg_ping_decode(str_from(r.body, 1), &ping));
+        assert_true(ping.seq == seq && str_eq(ping.node, STR("a")) &&
+                    str_eq(ping.source_node, STR("self")));
         msg_ack_encode(&b, &(struct msg_ack){ .seq = seq + wrong });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         assert_int_equal(one_effect(&o, wrong ? GOSSIP_ABORT : GOSSIP_CLOSE)->stream, id);
@@ -506,8 +520,8 @@ static void answers_carry_news_only_to_the_senders_host_or_a_member(void **state
         const struct gossip_addr source = one_addr(sources[i].host);
         one_alive(&o, "a", 2, 1 + (uint32_t)i);
         one_forget(&o);
-        ping_from(one_addr(3),
-                  (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 }, .source_port = sources[i].port });
+        ping_from(one_addr(3), (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 },
+                                                  .source_port = sources[i].port });
         assert_true(one_sent(&o, MSG_ACK) == 1 && (one_sent(&o, MSG_ALIVE) > 0) == sources[i].news);
     }
     one_forget(&o);
@@ -545,14 +559,17 @@ static void others_are_asked_to_ping_the_very_node_and_both_questions_carry_news
     timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
     one_forget(&o);
     one_pass(&o, 1);
-    assert_true(o.packets_count == 1 && one_sent(&o, MSG_PING) == 1 && one_sent(&o, MSG_ALIVE) == 1);
+    assert_true(o.packets_count == 1 && one_sent(&o, MSG_PING) == 1 &&
+                one_sent(&o, MSG_ALIVE) == 1);
     one_pass(&o, 499);
     one_alive(&o, "b", 3, 1);
     one_forget(&o);
     one_pass(&o, 1);
-    assert_true(o.packets_count == 1 && gossip_addr_eq(o.sent[0].to, one_addr(3)) && one_sent(&o, MSG_ALIVE) > 0);
+    assert_true(o.packets_count == 1 && gossip_addr_eq(o.sent[0].to, one_addr(3)) &&
+                one_sent(&o, MSG_ALIVE) > 0);
     assert_true(msg_indirect_ping_decode(buf_view(&o.sent[0].body), &m));
-    assert_true(str_eq(m.target, str_of((const char *)a.ip, 4)) && str_eq(m.source_addr, str_of((const char *)self.ip, 4)));
+    assert_true(str_eq(m.target, str_of((const char *)a.ip, 4)) &&
+                str_eq(m.source_addr, str_of((const char *)self.ip, 4)));
     assert_true(m.source_port == 9094 && str_eq(m.source_node, STR("self")));
 }
 
@@ -598,14 +615,17 @@ static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void
     struct msg_nack m;
     one_no_probes(&o);
     for (size_t n = sizeof name; n >= GOSSIP_NAME_BYTES_MAX; n--, buf_reset(&b)) {
-        msg_indirect_ping_encode(&b, &(struct msg_indirect_ping){ .node = { name, n }, .target = STR("\x0a\0\0\x08"), .seq = 5, .nack = true });
+        msg_indirect_ping_encode(
+            &b, &(struct msg_indirect_ping){
+                    .node = { name, n }, .target = STR("\x0a\0\0\x08"), .seq = 5, .nack = true });
         one_packet(&o, one_addr(3), buf_view(&b));
         assert_int_equal(o.sent_count, n == GOSSIP_NAME_BYTES_MAX);
     }
     assert_true(gossip_addr_eq(o.sent[0].to, one_addr(8))); /* without a port: ours */
     one_forget(&o);
     one_pass(&o, 500);
-    assert_true(msg_nack_decode(buf_view(&o.sent[0].body), &m) && m.seq == 5 && one_sent(&o, MSG_ALIVE) == 1);
+    assert_true(msg_nack_decode(buf_view(&o.sent[0].body), &m) && m.seq == 5 &&
+                one_sent(&o, MSG_ALIVE) == 1);
     buf_deinit(&b);
 }
 

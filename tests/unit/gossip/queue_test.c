@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "base/rng.h"
@@ -120,7 +120,8 @@ static void any_order_of_calls_keeps_the_books(void **state)
         case 0:
         case 1:
             snprintf(name, sizeof name, "%u", (unsigned)rng_below(&rng, 50));
-            (void)queue_put(&q, rng_below(&rng, 2) ? str_c(name) : STR_EMPTY, str_of(bytes, 1 + rng_below(&rng, 60)));
+            (void)queue_put(&q, rng_below(&rng, 2) ? str_c(name) : STR_EMPTY,
+                            str_of(bytes, 1 + rng_below(&rng, 60)));
             break;
         case 2:
             (void)fill(&q, rng_below(&rng, 500), 3, 1 + rng_below(&rng, 100), 4);

@@ -95,7 +95,9 @@ static void what_is_passed_on_goes_out_in_the_same_step(void **state)
 {
     (void)state;
     three_members();
-    struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = record('r', 100) };
+    struct gossip_event ev = {
+        .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = record('r', 100)
+    };
     one_step(&o, &ev);
     assert_int_equal(one_sent(&o, MSG_USER), 3);
     one_pass(&o, 3000); /* its repetitions are over */
@@ -302,7 +304,9 @@ static void who_failed_a_short_time_ago_is_still_told(void **state)
     one_accuse(&o, MSG_DEAD, "t", "a", 1);
     one_pass(&o, 1000);
     one_forget(&o);
-    struct gossip_event ev = { .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = STR("hello") };
+    struct gossip_event ev = {
+        .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = STR("hello")
+    };
     one_step(&o, &ev);
     broadcast(STR("tocsin.claim"), STR("mine"));
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
@@ -357,7 +361,9 @@ static void direct_messages_reach_one_tocsin_and_no_upstream(void **state)
 {
     (void)state;
     three_members();
-    struct gossip_event ev = { .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = STR("hello") };
+    struct gossip_event ev = {
+        .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = STR("hello")
+    };
     one_step(&o, &ev);
     assert_int_equal(sent_to(4, MSG_USER), 1);
     ev.bytes = record('x', 5000);
@@ -375,7 +381,9 @@ static void direct_messages_reach_one_tocsin_and_no_upstream(void **state)
 static void packets_keep_to_their_budget_and_part_count(void **state)
 {
     (void)state;
-    struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("k"), .bytes = STR_EMPTY };
+    struct gossip_event ev = {
+        .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("k"), .bytes = STR_EMPTY
+    };
     three_members();
     for (unsigned i = 0; i < 2000; i++) {
         char tiny[2] = { (char)i, (char)(i >> 8) };
@@ -412,7 +420,10 @@ static void a_label_and_encryption_take_their_room(void **state)
     one_no_probes(&o);
     struct buf b = { 0 };
     struct gossip_event ev = { .kind = GOSSIP_PACKET, .addr = one_addr(2) };
-    struct msg_alive m = { .node = STR("a"), .addr = str_of("\x0a\x00\x00\x02", 4), .port = 9094, .incarnation = 1,
+    struct msg_alive m = { .node = STR("a"),
+                           .addr = str_of("\x0a\x00\x00\x02", 4),
+                           .port = 9094,
+                           .incarnation = 1,
                            .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
     struct buf plain = { 0 };
     msg_alive_encode(&plain, &m);
@@ -426,7 +437,8 @@ static void a_label_and_encryption_take_their_room(void **state)
     for (unsigned i = 0; i < 50; i++) {
         broadcast(STR("sil"), record((char)('a' + i % 20), 300));
         for (size_t k = 0; k < o.out.count; k++)
-            assert_true(o.out.effects[k].kind != GOSSIP_SEND_PACKET || o.out.effects[k].bytes.n <= GOSSIP_PACKET_BUDGET + 7);
+            assert_true(o.out.effects[k].kind != GOSSIP_SEND_PACKET ||
+                        o.out.effects[k].bytes.n <= GOSSIP_PACKET_BUDGET + 7);
         one_pass(&o, 10);
     }
     buf_deinit(&b);
@@ -436,7 +448,9 @@ static void a_label_and_encryption_take_their_room(void **state)
 static void the_queue_is_pruned_and_bounded(void **state)
 {
     (void)state;
-    struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = STR("x") };
+    struct gossip_event ev = {
+        .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = STR("x")
+    };
     for (unsigned i = 0; i < GOSSIP_QUEUE_MAX + 10; i++)
         one_step(&o, &ev);
     assert_true(queued() <= GOSSIP_QUEUE_MAX);
@@ -460,7 +474,8 @@ static void sends_and_sizes_are_counted_by_transmission(void **state)
 
 static void relay(struct str data)
 {
-    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = data });
+    one_step(&o, &(struct gossip_event){
+                     .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = data });
 }
 
 static uint64_t by_key(struct metric_vec *v)
@@ -490,7 +505,8 @@ static size_t next_part(uint64_t *id, struct str key)
     return data.n;
 }
 
-static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members(void **state)
+static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -504,11 +520,13 @@ static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_ha
         one_pass(&o, 150);
         relay(record('r', 692));
         assert_int_equal(one_sent(&o, MSG_USER), meshes[i].at_once);
-        assert_true(gauge_get(&o.stats.messages_queued) == 1 && gossip_deadline(o.g).ms == o.now.ms + 50);
+        assert_true(gauge_get(&o.stats.messages_queued) == 1 &&
+                    gossip_deadline(o.g).ms == o.now.ms + 50);
         one_pass(&o, 50);
         const size_t sent = meshes[i].at_once ? meshes[i].at_once + 2 : 3;
         assert_true(one_sent(&o, MSG_USER) == sent && gauge_get(&o.stats.messages_queued) == 0);
-        assert_true(counter_get(&o.stats.sent_update) == sent && counter_get(&o.stats.sent_size_update) == 700 * sent);
+        assert_true(counter_get(&o.stats.sent_update) == sent &&
+                    counter_get(&o.stats.sent_size_update) == 700 * sent);
         relay(record('r', GOSSIP_RELAY_BYTES_MAX));
         assert_int_equal(one_effects(&o, GOSSIP_DIAL), meshes[i].tocsin + meshes[i].upstream);
     }
@@ -535,7 +553,8 @@ static void half_of_the_configured_peers_are_gossiped_to_and_say_how_often(void 
         one_pass(&o, 2000);
         assert_int_equal(one_sent(&o, MSG_USER), cases[i].in_all);
         broadcast(STR("sil"), STR("y"));
-        assert_int_equal(counter_get(&o.stats.packets_sent) - before, cases[i].in_all + GOSSIP_DIRECT_MEMBERS);
+        assert_int_equal(counter_get(&o.stats.packets_sent) - before,
+                         cases[i].in_all + GOSSIP_DIRECT_MEMBERS);
     }
 }
 
@@ -551,16 +570,20 @@ static void a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_secon
     for (int i = 0; i < 9; i++)
         relay(record('r', 688)); /* two are a packet to the byte */
     one_pass(&o, 1);
-    assert_true(o.packets_count == GOSSIP_TICK_PACKETS && sent_to(4, MSG_USER) == 2 * GOSSIP_TICK_PACKETS);
+    assert_true(o.packets_count == GOSSIP_TICK_PACKETS &&
+                sent_to(4, MSG_USER) == 2 * GOSSIP_TICK_PACKETS);
     broadcast(STR("tocsin.x"), STR("y"));
-    one_step(&o, &(struct gossip_event){
-                     .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 5000) });
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND,
+                                         .name = STR("t"),
+                                         .key = STR("tocsin.x"),
+                                         .bytes = record('x', 5000) });
     assert_int_equal(o.out.count, 0); /* but no stream */
     one_pass(&o, 1000);
     assert_int_equal(o.packets_count, GOSSIP_TICK_PACKETS + 1);
 }
 
-static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself(void **state)
+static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -599,7 +622,8 @@ static void bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pas
         broadcast(STR("nfl"), record('n', 800));
         broadcast(STR("sil"), record('r', rest));
         one_pass(&o, GOSSIP_FLUSH_GAP_MS);
-        assert_int_equal(next_part(&id, STR("sil")), GOSSIP_BULK_BYTES + (rest == GOSSIP_OVERSIZE_BYTES ? rest : 0));
+        assert_int_equal(next_part(&id, STR("sil")),
+                         GOSSIP_BULK_BYTES + (rest == GOSSIP_OVERSIZE_BYTES ? rest : 0));
         assert_true(rest == GOSSIP_OVERSIZE_BYTES || next_part(&id, STR("sil")) == rest);
         assert_int_equal(next_part(&id, STR("nfl")), 800);
     }
@@ -617,12 +641,15 @@ static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
     (void)state;
     one_tocsin(&o, "t", 4);
     for (size_t more = 0; more < 2; more++) {
-        one_step(
-            &o, &(struct gossip_event){
-                    .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 1384 + more) });
-        assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND,
+                                             .name = STR("t"),
+                                             .key = STR("tocsin.x"),
+                                             .bytes = record('x', 1384 + more) });
+        assert_true(o.out.count == 1 &&
+                    o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
         broadcast(STR("tocsin.x"), record('x', 1382 + more));
-        assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
+        assert_true(o.out.count == 1 &&
+                    o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
         one_pass(&o, GOSSIP_FLUSH_GAP_MS);
     }
     broadcast(STR_EMPTY, STR("x"));
@@ -632,7 +659,8 @@ static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
     assert_int_equal(queued(), 1);
 }
 
-static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word(void **state)
+static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word(
+    void **state)
 {
     (void)state;
     static const struct {
@@ -656,8 +684,9 @@ static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without
         one_stream(&o, ends[i].kind, 1, str_c(ends[i].bytes));
         assert_true(by_key(o.stats.oversized_sent) == ends[i].sent &&
                     by_key(o.stats.oversized_failed) == !ends[i].sent);
-        assert_int_equal(metric_vec_histogram(o.stats.oversize_seconds, &(struct str){ "sil", 3 })->buckets[10],
-                         ends[i].sent); /* 10 s */
+        assert_int_equal(
+            metric_vec_histogram(o.stats.oversize_seconds, &(struct str){ "sil", 3 })->buckets[10],
+            ends[i].sent); /* 10 s */
     }
 }
 
@@ -668,20 +697,23 @@ static void two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_dow
     one_tocsin(&o, "t", 4);
     one_pass(&o, 2000);
     for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX + 1; i++) {
-        struct gossip_event ev = {
-            .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 2000 + i)
-        };
+        struct gossip_event ev = { .kind = GOSSIP_SEND,
+                                   .name = STR("t"),
+                                   .key = STR("tocsin.x"),
+                                   .bytes = record('x', 2000 + i) };
         one_step(&o, &ev);
         if (i != GOSSIP_OUTBOX_STREAMS - 2 && i != GOSSIP_OUTBOX_STREAMS - 1)
             continue;
         broadcast(STR("tocsin.y"), STR("leaves at once"));
         broadcast(STR("tocsin.y"), STR("waits"));
-        assert_int_equal(gossip_deadline(o.g).ms - o.now.ms,
-                         i == GOSSIP_OUTBOX_STREAMS - 1 ? GOSSIP_FLUSH_SLOW_MS : GOSSIP_FLUSH_GAP_MS);
+        assert_int_equal(gossip_deadline(o.g).ms - o.now.ms, i == GOSSIP_OUTBOX_STREAMS - 1
+                                                                 ? GOSSIP_FLUSH_SLOW_MS
+                                                                 : GOSSIP_FLUSH_GAP_MS);
         one_pass(&o, 500);
     }
     broadcast(STR("sil"), record('r', 800));
-    assert_true(counter_get(&o.stats.outbox_dropped) == 1 && by_key(o.stats.oversized_dropped) == 1);
+    assert_true(counter_get(&o.stats.outbox_dropped) == 1 &&
+                by_key(o.stats.oversized_dropped) == 1);
     for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX; i++)
         assert_int_equal(next_part(&id, STR("tocsin.x")), 2000 + i);
     assert_int_equal(o.g->streams.count + o.g->blob_bytes, 0);
@@ -700,10 +732,12 @@ static void a_member_for_whom_no_stream_was_left_gets_the_next_that_ends(void **
 static void every_message_that_does_not_decode_is_counted(void **state)
 {
     (void)state;
-    static const struct str bad[] = { STR_INIT(""),           STR_INIT("\0\xc1"), STR_INIT("\1\xc1"),
-                                      STR_INIT("\2\xc1"),     STR_INIT("\3\xc1"), STR_INIT("\4\xc1"),
-                                      STR_INIT("\5\xc1"),     STR_INIT("\6\x80"), STR_INIT("\x0b\xc1"),
-                                      STR_INIT("\x08\x08\1"), STR_INIT("\7\1"),   STR_INIT("\x0c\0\0\0\0\2\x80") };
+    static const struct str bad[] = { STR_INIT(""),         STR_INIT("\0\xc1"),
+                                      STR_INIT("\1\xc1"),   STR_INIT("\2\xc1"),
+                                      STR_INIT("\3\xc1"),   STR_INIT("\4\xc1"),
+                                      STR_INIT("\5\xc1"),   STR_INIT("\6\x80"),
+                                      STR_INIT("\x0b\xc1"), STR_INIT("\x08\x08\1"),
+                                      STR_INIT("\7\1"),     STR_INIT("\x0c\0\0\0\0\2\x80") };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         one_packet(&o, one_addr(2), bad[i]);
         assert_true(counter_get(&o.stats.packets_dropped_bad) == i + 1 &&
@@ -712,7 +746,8 @@ static void every_message_that_does_not_decode_is_counted(void **state)
     for (const char *type = "\0\1\2\3\4\5\x0b", *end = type + 7; type < end; type++)
         one_packet(&o, one_addr(2), (struct str){ (char[]){ *type, '\x80' }, 2 });
     one_packet(&o, one_addr(2), STR("\x08\x18\1\x0a\1k"));
-    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("k")) && !one_effect(&o, GOSSIP_DELIVER)->full);
+    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("k")) &&
+                !one_effect(&o, GOSSIP_DELIVER)->full);
     assert_int_equal(counter_get(&o.stats.packets_dropped_bad), ARRAY_LEN(bad));
 }
 
@@ -732,7 +767,8 @@ static void a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour
     assert_int_equal(counter_get(&o.stats.messages_pruned), pruned);
 }
 
-static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first(void **state)
+static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first(
+    void **state)
 {
     (void)state;
     struct buf ack = { 0 }, ping = { 0 };
@@ -740,7 +776,8 @@ static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_me
     msg_ping_encode(&ping, &(struct msg_ping){ 0 });
     for (size_t more = 0; more < 2; more++, stop(NULL), start(NULL)) {
         /* The compound's header, the ack, this node's alive, and two Parts of 8 bytes around their data. */
-        const size_t data = GOSSIP_PACKET_BUDGET - 2 - ack.n - (2 + o.g->membership.bytes) - 2 * (3 + 8);
+        const size_t data =
+            GOSSIP_PACKET_BUDGET - 2 - ack.n - (2 + o.g->membership.bytes) - 2 * (3 + 8);
         relay(record('r', 690));
         relay(record('r', data - 690 + more));
         one_packet(&o, one_addr(2), buf_view(&ping));

@@ -34,7 +34,8 @@ static bool answer(const char *name)
 {
     for (size_t i = o.sent_count; i-- > 0;) {
         struct msg_ping ping;
-        if (o.sent[i].type != MSG_PING || !msg_ping_decode(buf_view(&o.sent[i].body), &ping) || !str_eq(ping.node, str_c(name)))
+        if (o.sent[i].type != MSG_PING || !msg_ping_decode(buf_view(&o.sent[i].body), &ping) ||
+            !str_eq(ping.node, str_c(name)))
             continue;
         struct msg_ack ack = { .seq = ping.seq, .payload_nil = true };
         struct buf b = { 0 };
@@ -217,10 +218,11 @@ static void who_knows_nobody_believes_the_member_that_it_joins(void **state)
         one_state(&o, id, STR_EMPTY);
         msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = 10 });
         for (unsigned i = 0; i < 10; i++)
-            msg_node_encode(&b, &(struct msg_node){ .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 },
-                                                    .addr = STR("\1\2\3\4"),
-                                                    .incarnation = 1,
-                                                    .vsn = { (const char *)vsn_own, VSN_BYTES } });
+            msg_node_encode(&b, &(struct msg_node){
+                                    .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 },
+                                    .addr = STR("\1\2\3\4"),
+                                    .incarnation = 1,
+                                    .vsn = { (const char *)vsn_own, VSN_BYTES } });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         assert_int_equal(gossip_nodes_count(o.g), 11 + round * AT_WORD);
     }
@@ -303,24 +305,31 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_few_are_members_at_their_word, start, stop),
         cmocka_unit_test_setup_teardown(a_stranger_is_a_member_once_it_has_answered, start, stop),
-        cmocka_unit_test_setup_teardown(an_answer_that_nobody_asked_for_makes_no_member, start, stop),
+        cmocka_unit_test_setup_teardown(an_answer_that_nobody_asked_for_makes_no_member, start,
+                                        stop),
         cmocka_unit_test_setup_teardown(strangers_are_not_passed_on, start, stop),
         cmocka_unit_test_setup_teardown(who_still_answers_has_not_moved, start, stop),
         cmocka_unit_test_setup_teardown(who_has_left_may_come_back_elsewhere, start, stop),
-        cmocka_unit_test_setup_teardown(an_answer_without_a_number_is_none_for_who_was_not_asked_yet, start, stop),
-        cmocka_unit_test_setup_teardown(one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up, start,
+        cmocka_unit_test_setup_teardown(
+            an_answer_without_a_number_is_none_for_who_was_not_asked_yet, start, stop),
+        cmocka_unit_test_setup_teardown(
+            one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up, start, stop),
+        cmocka_unit_test_setup_teardown(
+            strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds, start, stop),
+        cmocka_unit_test_setup_teardown(who_waits_longest_gives_its_place_and_may_ask_again, start,
                                         stop),
-        cmocka_unit_test_setup_teardown(strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds, start,
+        cmocka_unit_test_setup_teardown(
+            an_old_address_is_asked_three_times_however_often_the_move_is_told, start, stop),
+        cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start,
                                         stop),
-        cmocka_unit_test_setup_teardown(who_waits_longest_gives_its_place_and_may_ask_again, start, stop),
-        cmocka_unit_test_setup_teardown(an_old_address_is_asked_three_times_however_often_the_move_is_told, start,
+        cmocka_unit_test_setup_teardown(
+            a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_moves, start, stop),
+        cmocka_unit_test_setup_teardown(only_the_last_ping_to_an_old_address_can_be_answered, start,
                                         stop),
-        cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start, stop),
-        cmocka_unit_test_setup_teardown(a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_moves, start, stop),
-        cmocka_unit_test_setup_teardown(only_the_last_ping_to_an_old_address_can_be_answered, start, stop),
         cmocka_unit_test_setup_teardown(with_a_key_everybody_is_taken_at_its_word, start, stop),
         cmocka_unit_test_setup_teardown(who_has_answered_waits_no_more, start, stop),
-        cmocka_unit_test_setup_teardown(who_knows_somebody_does_not_believe_the_member_that_it_joins, start, stop),
+        cmocka_unit_test_setup_teardown(
+            who_knows_somebody_does_not_believe_the_member_that_it_joins, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,9 @@ static void live_a_second(struct str ping, struct str user)
             static struct buf b;
             buf_reset(&b);
             msg_ack_encode(&b, &ack);
-            ev = (struct gossip_event){ .kind = GOSSIP_PACKET, .addr = one_addr(2), .bytes = buf_view(&b) };
+            ev = (struct gossip_event){ .kind = GOSSIP_PACKET,
+                                        .addr = one_addr(2),
+                                        .bytes = buf_view(&b) };
             raw_step(&ev);
         }
         ev = (struct gossip_event){ .kind = GOSSIP_PACKET, .addr = one_addr(3), .bytes = ping };
@@ -37,14 +39,19 @@ static void a_warm_node_asks_for_no_memory(void **state)
 {
     (void)state;
     struct buf ping = { 0 }, user = { 0 }, plain = { 0 };
-    struct msg_ping m = { .node = STR("self"), .seq = 7, .source_node = STR("b"), .source_addr = STR("\x0a\x00\x00\x03"),
+    struct msg_ping m = { .node = STR("self"),
+                          .seq = 7,
+                          .source_node = STR("b"),
+                          .source_addr = STR("\x0a\x00\x00\x03"),
                           .source_port = 9094 };
     one_new(&o);
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
     msg_ping_encode(&ping, &m);
     buf_byte(&plain, MSG_USER);
-    gossip_part_encode(&plain, STR("sil"), STR("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"));
+    gossip_part_encode(
+        &plain, STR("sil"),
+        STR("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"));
     packet_seal(&o.seal, &o.scratch, &user, buf_view(&plain), true);
     for (unsigned i = 0; i < 20; i++)
         live_a_second(buf_view(&ping), buf_view(&user));

@@ -12,8 +12,13 @@
 static void say(struct history *h, enum history_kind kind, int64_t at)
 {
     const struct label l = { STR("alertname"), STR("DiskFull") };
-    history_add(h, &(struct history_event){ .kind = kind, .at = at, .labels = { &l, 1 }, .receiver = STR("pager/webhook[0]"),
-                                            .text = STR("500"), .count = 3, .seconds = 0.25 });
+    history_add(h, &(struct history_event){ .kind = kind,
+                                            .at = at,
+                                            .labels = { &l, 1 },
+                                            .receiver = STR("pager/webhook[0]"),
+                                            .text = STR("500"),
+                                            .count = 3,
+                                            .seconds = 0.25 });
 }
 
 static void events_come_newest_first_and_whole(void **state)
@@ -123,7 +128,9 @@ static void an_alert_that_goes_on_firing_is_said_once(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 6; i++)
-        history_add_alert(h, 7, &(struct history_event){ .kind = i == 3 ? HISTORY_RESOLVED : HISTORY_FIRING, .at = i });
+        history_add_alert(
+            h, 7,
+            &(struct history_event){ .kind = i == 3 ? HISTORY_RESOLVED : HISTORY_FIRING, .at = i });
     struct history_view *v = history_view(h);
     for (; history_view_next(v, &a, &e); n++)
         assert_int_equal(e.at, n == 0 ? 4 : n == 1 ? 3 : 0);
@@ -158,7 +165,9 @@ static void what_other_replicas_say_is_added_with_their_name(void **state)
 {
     struct history *h = history_new(0);
     struct arena a;
-    struct history_event e = { .kind = HISTORY_REFUSED, .at = 5, .text = STR("500"), .node = STR("node-b") };
+    struct history_event e = {
+        .kind = HISTORY_REFUSED, .at = 5, .text = STR("500"), .node = STR("node-b")
+    };
     struct buf news = { 0 }, file = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -263,7 +272,11 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
     for (fingerprint fp = 1; fp <= 3; fp++)
         history_list_add(&list, fp, fp == 2);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&file)) {
-        struct history_event e = { .kind = HISTORY_SENT, .at = 5, .count = cases[i].count, .cut = cases[i].cut, .list = buf_view(&list) };
+        struct history_event e = { .kind = HISTORY_SENT,
+                                   .at = 5,
+                                   .count = cases[i].count,
+                                   .cut = cases[i].cut,
+                                   .list = buf_view(&list) };
         history_write(&file, &e);
         assert_int_equal(history_restore(h, buf_view(&file)), file.n);
         struct history_view *v = history_view(h);
@@ -275,7 +288,8 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
         assert_int_equal(history_list_count(&e), 2);
         history_view_free(v);
     }
-    history_write(&file, &(struct history_event){ .kind = HISTORY_SENT, .count = 1, .cut = 2, .list = buf_view(&list) });
+    history_write(&file, &(struct history_event){
+                             .kind = HISTORY_SENT, .count = 1, .cut = 2, .list = buf_view(&list) });
     assert_int_equal(history_restore(h, buf_view(&file)), 0);
     history_free(h);
     buf_deinit(&list);
@@ -332,23 +346,25 @@ static const char *order(struct world *w)
 /* One that takes so much of a block, for times below 64 and at least 16 KiB. */
 static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
 {
-    history_add(w->h, &(struct history_event){ .kind = kind,
-                                               .at = n,
-                                               .count = (uint64_t)n,
-                                               .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
+    history_add(w->h,
+                &(struct history_event){ .kind = kind,
+                                         .at = n,
+                                         .count = (uint64_t)n,
+                                         .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
 }
 
 static void write_one(struct world *w, enum history_kind kind, wall_ms at, int n, const char *node)
 {
     history_write(&w->bytes,
-                  &(struct history_event){ .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
+                  &(struct history_event){
+                      .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
 }
 
 static void an_event_is_these_bytes_and_any_less_is_none(void **state)
 {
     (void)state;
-    static const char whole[] =
-        "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02\x09\0\0\0\0\0\0\x01\x02\x01";
+    static const char whole[] = "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02"
+                                "\x09\0\0\0\0\0\0\x01\x02\x01";
     struct world w;
     struct buf list = { 0 };
     begin(&w, 0);
@@ -367,13 +383,15 @@ static void an_event_is_these_bytes_and_any_less_is_none(void **state)
                                                      buf_view(&list) });
     assert_int_equal(w.bytes.n, sizeof whole - 1);
     assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
-    for (size_t n = 1; n < w.bytes.n; n++) { /* older versions ended behind the labels, or the node */
+    for (size_t n = 1; n < w.bytes.n;
+         n++) { /* older versions ended behind the labels, or the node */
         w.bytes.p[0] = (char)n;
-        assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)), n == 16 || n == 18 || n == 30 ? n + 1 : 0);
+        assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)),
+                         n == 16 || n == 18 || n == 30 ? n + 1 : 0);
     }
     const struct history_event e = newest(&w);
-    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 && e.cut == 2 &&
-                history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
+    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 &&
+                e.cut == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
     w.bytes.p[20] = 3; /* all are cut */
     assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
     const struct history_event cut = newest(&w);
@@ -398,10 +416,12 @@ static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out
                                               .receiver = arena_printf(&w.arena, "%9000s", ""),
                                               .text = STR("gone") });
     const struct history_event e = newest(&w);
-    assert_true(e.group.n == 60000 && e.receiver.n == 65536 - 60007 && e.text.n == 0 && e.seconds == 0);
+    assert_true(e.group.n == 60000 && e.receiver.n == 65536 - 60007 && e.text.n == 0 &&
+                e.seconds == 0);
     for (size_t n = 2; n <= 3; n++)
-        history_add(w.h, &(struct history_event){
-                             .count = n, .labels = { many, (BLOCK_BYTES - 14) / 2 }, .text = str_of("x", n - 2) });
+        history_add(w.h, &(struct history_event){ .count = n,
+                                                  .labels = { many, (BLOCK_BYTES - 14) / 2 },
+                                                  .text = str_of("x", n - 2) });
     assert_string_equal(order(&w), "12");
     assert_true(history_has_news(w.h));
     history_take(w.h, &w.bytes);
@@ -432,8 +452,9 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
     static const struct {
         enum history_kind kind;
         int bytes;
-    } events[] = { { HISTORY_SENT, 60000 },    { HISTORY_CHANGED, 32768 }, { HISTORY_CHANGED, 32769 },
-                   { HISTORY_CHANGED, 32768 }, { HISTORY_DUE, 65536 },     { HISTORY_SENT, 60000 },
+    } events[] = { { HISTORY_SENT, 60000 },    { HISTORY_CHANGED, 32768 },
+                   { HISTORY_CHANGED, 32769 }, { HISTORY_CHANGED, 32768 },
+                   { HISTORY_DUE, 65536 },     { HISTORY_SENT, 60000 },
                    { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
     struct world w;
     begin(&w, 0);
@@ -446,8 +467,9 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
 static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations(void **state)
 {
     (void)state;
-    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING,   HISTORY_MUTED, HISTORY_FIRING,
-                                              HISTORY_MUTED,    HISTORY_RESOLVED, HISTORY_MUTED };
+    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED,
+                                              HISTORY_FIRING,   HISTORY_MUTED,  HISTORY_RESOLVED,
+                                              HISTORY_MUTED };
     const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
     const fingerprint fp = labels_fingerprint(labels);
     struct world w, again;
@@ -455,8 +477,10 @@ static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations
     begin(&again, 0);
     assert_false(history_note_annotations(w.h, fp, 1) || history_note_annotations(w.h, fp, 2));
     for (size_t i = 0; i < ARRAY_LEN(said); i++, buf_reset(&w.bytes)) {
-        history_add_alert(w.h, fp, &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
-        history_add(w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
+        history_add_alert(w.h, fp,
+                          &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
+        history_add(
+            w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
         history_take(w.h, &w.bytes);
         history_restore(again.h, buf_view(&w.bytes));
         assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : said[i]);
@@ -505,7 +529,8 @@ static void order_is_made_over_as_many_blocks_as_it_takes(void **state)
     end(&w);
 }
 
-static void only_notifications_and_silences_are_taken_from_other_replicas_and_each_once(void **state)
+static void only_notifications_and_silences_are_taken_from_other_replicas_and_each_once(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -549,8 +574,9 @@ static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(vo
     wall_ms since;
     begin(&w, 0);
     for (int i = 1; i <= 20001; i++)
-        history_add(
-            w.h, &(struct history_event){ .at = i, .node = i <= 2 ? STR("a") : STR("b"), .text = STR("0123456789") });
+        history_add(w.h, &(struct history_event){ .at = i,
+                                                  .node = i <= 2 ? STR("a") : STR("b"),
+                                                  .text = STR("0123456789") });
     history_known(w.h, &(struct str){ "c", 1 }, 1, &since);
     assert_int_equal(since, 2);
     history_tell(w.h, STR("a"), 0, &w.bytes);
@@ -565,9 +591,14 @@ static void write_sized(struct world *w, int n, size_t bytes)
 {
     static struct label many[BLOCK_BYTES / 2];
     const bool large = bytes > 70000;
-    history_write(&w->bytes, &(struct history_event){ .kind = HISTORY_SENT, .at = 1, .count = (uint64_t)n, .node = STR("b"),
-                                                      .labels = { many, large ? 60000 : 0 },
-                                                      .text = arena_printf(&w->arena, "%*s", (int)bytes - (large ? 120012 : 12), "") });
+    history_write(&w->bytes, &(struct history_event){
+                                 .kind = HISTORY_SENT,
+                                 .at = 1,
+                                 .count = (uint64_t)n,
+                                 .node = STR("b"),
+                                 .labels = { many, large ? 60000 : 0 },
+                                 .text = arena_printf(&w->arena, "%*s",
+                                                      (int)bytes - (large ? 120012 : 12), "") });
 }
 
 static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **state)
@@ -585,7 +616,9 @@ static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **sta
     assert_int_equal(w.bytes.n, 3 + 65536 + 3 + 65537);
     history_hear(w.h, 5, buf_view(&w.bytes));
     assert_string_equal(order(&w), "13");
-    assert_int_equal(history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")), 0); /* so many labels */
+    assert_int_equal(
+        history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")),
+        0); /* so many labels */
     end(&w);
     history_free(NULL);
 }
@@ -638,8 +671,10 @@ static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times
 static void an_event_happened_its_seconds_before_unless_that_is_before_1970(void **state)
 {
     (void)state;
-    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1.5 }), 3500);
-    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1e18 }), 5000);
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1.5 }),
+                     3500);
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1e18 }),
+                     5000);
 }
 
 int main(void)
@@ -661,7 +696,8 @@ int main(void)
         cmocka_unit_test(an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations),
         cmocka_unit_test(what_is_more_than_30_seconds_late_is_put_in_its_place),
         cmocka_unit_test(order_is_made_over_as_many_blocks_as_it_takes),
-        cmocka_unit_test(only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
+        cmocka_unit_test(
+            only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
         cmocka_unit_test(a_replica_tells_its_own_events_after_a_time_also_behind_late_ones),
         cmocka_unit_test(questions_look_at_twenty_thousand_events_and_answers_have_256_kib),
         cmocka_unit_test(a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib),

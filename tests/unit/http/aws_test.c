@@ -77,7 +77,8 @@ static void say_step(enum aws_step step, const struct aws_request *q, const stru
 {
     const struct sigv4_credentials *v = &w.credentials.value;
     if (step == AWS_DONE)
-        scenario_say("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key), shown(v->session_token));
+        scenario_say("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
+                     shown(v->session_token));
     else if (step != AWS_ASK)
         scenario_say("%s: %s", step == AWS_FAILED ? "failed" : "refused", err->text);
     if (step != AWS_ASK)
@@ -133,7 +134,8 @@ static void say_assertion(struct str jwt)
     struct err err = { 0 };
     assert_true(str_split(&signature, '.', &head) && str_split(&signature, '.', &claims));
     enum rsa_hash hash = str_contains(decoded(head), STR("RS512")) ? RSA_SHA512 : RSA_SHA256;
-    assert_true(rsa_sign(buf_view(&key_pem), hash, str_sub(jwt, 0, head.n + 1 + claims.n), &wanted, &err));
+    assert_true(
+        rsa_sign(buf_view(&key_pem), hash, str_sub(jwt, 0, head.n + 1 + claims.n), &wanted, &err));
     assert_true(str_eq(decoded(signature), buf_view(&wanted)));
     scenario_say("%s %s", shown(decoded(head)), shown(decoded(claims)));
     buf_deinit(&wanted);
@@ -146,7 +148,8 @@ static void say_form(struct str form)
     http_params_parse(scenario_arena(), form, &ps);
     for (size_t i = 0; i < ps.n; i++) {
         bool is_jwt = str_starts(ps.v[i].value, STR("eyJ"));
-        buf_printf(&line, "%s%s=%s", i ? ", " : "", shown(ps.v[i].name), is_jwt ? "that" : shown(ps.v[i].value));
+        buf_printf(&line, "%s%s=%s", i ? ", " : "", shown(ps.v[i].name),
+                   is_jwt ? "that" : shown(ps.v[i].value));
         if (is_jwt)
             say_assertion(ps.v[i].value);
     }
@@ -156,11 +159,14 @@ static void say_form(struct str form)
 
 static struct token_world token_world(void)
 {
-    return (struct token_world){ scenario_arena(), w.world.now, STR("id"), NULL, environment, read_file };
+    return (struct token_world){ scenario_arena(), w.world.now, STR("id"), NULL,
+                                 environment,      read_file };
 }
 
 /* What it held before must not show. */
-static const struct token_request used = { STR_INIT("old"), STR_INIT("old"), { STR_INIT("Old"), STR_INIT("") }, true };
+static const struct token_request used = {
+    STR_INIT("old"), STR_INIT("old"), { STR_INIT("Old"), STR_INIT("") }, true
+};
 
 static void say_request(bool ok, const struct token_request *q, const struct err *err)
 {
@@ -176,11 +182,14 @@ static void say_request(bool ok, const struct token_request *q, const struct err
 
 static void azure(void)
 {
-    struct azuread_identity i = { option("client"), option("tenant"), option("secret"),       option("file"),
-                                  option("file"),   option("key"),    STR_EMPTY,        scenario_has("chain") };
+    struct azuread_identity i = { option("client"), option("tenant"),     option("secret"),
+                                  option("file"),   option("file"),       option("key"),
+                                  STR_EMPTY,        scenario_has("chain") };
     struct azuread_config c = { .cloud = option("cloud"), .scope = option("scope") };
-    static const struct str names[] = { STR_INIT("managed"), STR_INIT("workload"), STR_INIT("oauth"), STR_INIT("sdk") };
-    struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth, &c.sdk, &c.certificate };
+    static const struct str names[] = { STR_INIT("managed"), STR_INIT("workload"),
+                                        STR_INIT("oauth"), STR_INIT("sdk") };
+    struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth,
+                                         &c.sdk, &c.certificate };
     struct token_world world = token_world();
     struct token_request q = used;
     struct err err = { 0 };
@@ -202,7 +211,8 @@ static void grant(void)
     struct http_client_config c = { 0 };
     struct err err = { 0 };
     struct str form, yaml = scenario_word(1).n ? scenario_word(1) : scenario_more();
-    assert_true(words_bind(&http_client_config_bind, arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &c, &err));
+    assert_true(words_bind(&http_client_config_bind,
+                           arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &c, &err));
     if (scenario_has("key")) { /* of the cache: said is whether it has been seen */
         struct str key = oauth_cache_key(scenario_arena(), c.oauth2, c.oauth2->client_secret);
         scenario_say("%s", recall(NULL, key).n ? "seen" : "new");
@@ -210,7 +220,8 @@ static void grant(void)
     } else if (!oauth_is_jwt(c.oauth2)) {
         say_form(oauth_client_form(scenario_arena(), c.oauth2, c.oauth2->client_secret, true));
     } else {
-        assert_true(oauth_jwt_form(scenario_arena(), c.oauth2, buf_view(&key_pem), w.world.now, STR("id"), &form, &err));
+        assert_true(oauth_jwt_form(scenario_arena(), c.oauth2, buf_view(&key_pem), w.world.now,
+                                   STR("id"), &form, &err));
         say_form(form);
     }
 }
@@ -219,8 +230,10 @@ static void token(void)
 {
     struct oauth_token t = { 0 };
     struct err err = { 0 };
-    if (oauth_parse(scenario_arena(), (int)scenario_f64(scenario_word(1)), word(2), word(3), &t, &err))
-        scenario_say("%s for %lld", shown(t.authorization), t.lifetime_ms == INT64_MAX ? -1 : (long long)t.lifetime_ms);
+    if (oauth_parse(scenario_arena(), (int)scenario_f64(scenario_word(1)), word(2), word(3), &t,
+                    &err))
+        scenario_say("%s for %lld", shown(t.authorization),
+                     t.lifetime_ms == INT64_MAX ? -1 : (long long)t.lifetime_ms);
     else
         say_error(&err);
 }
@@ -229,7 +242,8 @@ static void begin(void)
 {
     struct str quoted = go_quote_in(scenario_arena(), buf_view(&key_pem));
     memset(&w, 0, sizeof w);
-    w.world = (struct aws_world){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file, recall, remember };
+    w.world = (struct aws_world){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
+                                  recall,           remember };
     scenario_alias(STR("<KEY>"), str_sub(quoted, 1, quoted.n - 2));
 }
 
@@ -237,7 +251,8 @@ static void make_key(void)
 {
     gnutls_x509_privkey_t key;
     gnutls_datum_t pem;
-    bool ok = gnutls_x509_privkey_init(&key) == 0 && gnutls_x509_privkey_generate(key, GNUTLS_PK_RSA, 1024, 0) == 0 &&
+    bool ok = gnutls_x509_privkey_init(&key) == 0 &&
+              gnutls_x509_privkey_generate(key, GNUTLS_PK_RSA, 1024, 0) == 0 &&
               gnutls_x509_privkey_export2(key, GNUTLS_X509_FMT_PEM, &pem) == 0;
     ASSERT(ok);
     buf_append(&key_pem, pem.data, pem.size);
@@ -248,8 +263,16 @@ static void make_key(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "env", put },       { "file", put },    { "wait", let_time_pass }, { "aws", aws },     { "answer", answer },
-        { "broken", answer }, { "azure", azure }, { "google", google },      { "grant", grant }, { "token", token },
+        { "env", put },
+        { "file", put },
+        { "wait", let_time_pass },
+        { "aws", aws },
+        { "answer", answer },
+        { "broken", answer },
+        { "azure", azure },
+        { "google", google },
+        { "grant", grant },
+        { "token", token },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/http/credentials.scn", NULL };

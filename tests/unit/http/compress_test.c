@@ -1,9 +1,9 @@
 /* Who asks for fewer bytes gets them, and they say what was said. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/compress.h"
 #include "lib/zlib_decode.h"
@@ -57,10 +57,13 @@ static void check(const char *accepted, const char *coding, bool pulled)
         assert_true(res.pull(res.pull_arg, &packed, &done));
     if (res.pull_end)
         res.pull_end(res.pull_arg);
-    bool ok = str_eq(coding_of(&res), STR("gzip"))      ? gzip_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
-              : str_eq(coding_of(&res), STR("deflate")) ? zlib_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
-              : str_eq(coding_of(&res), STR("zstd"))    ? zstd_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
-                                                        : (buf_str(&got, buf_view(&packed)), true);
+    bool ok = str_eq(coding_of(&res), STR("gzip"))
+                  ? gzip_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
+              : str_eq(coding_of(&res), STR("deflate"))
+                  ? zlib_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
+              : str_eq(coding_of(&res), STR("zstd"))
+                  ? zstd_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
+                  : (buf_str(&got, buf_view(&packed)), true);
     assert_true(ok);
     assert_true(str_eq(buf_view(&got), buf_view(&want)));
     if (coding[0])
@@ -122,7 +125,9 @@ static void a_piece_is_little_work_however_much_it_shrinks(void **state)
         size_t bytes = 0, before = 0;
         bool done = false;
         arena_init(&a, ARENA_NO_LIMIT);
-        const struct http_header h[] = { { STR("Accept-Encoding"), str_c((const char *const[]){ "gzip", "deflate", "zstd" }[i]) } };
+        const struct http_header h[] = {
+            { STR("Accept-Encoding"), str_c((const char *const[]){ "gzip", "deflate", "zstd" }[i]) }
+        };
         const struct http_request req = { .headers = h, .headers_count = 1, .arena = &a };
         struct http_response res = { .status = 200, .pull = pull_blanks, .pull_arg = &bytes };
         http_response_compress(&req, &res);
@@ -167,7 +172,8 @@ static void a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source(voi
     arena_init(&a, ARENA_NO_LIMIT);
     const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip;q=0.001") } };
     struct http_response res = { .pull = pull_until_cut, .pull_arg = &s, .pull_end = end_source };
-    http_response_compress(&(struct http_request){ .headers = h, .headers_count = 1, .arena = &a }, &res);
+    http_response_compress(&(struct http_request){ .headers = h, .headers_count = 1, .arena = &a },
+                           &res);
     assert_true(res.pull(res.pull_arg, &packed, &done));
     assert_int_equal(s.pulls, 4);
     assert_false(res.pull(res.pull_arg, &packed, &done));
@@ -180,10 +186,12 @@ static void a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source(voi
 static void an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty(void **state)
 {
     (void)state;
-    static const char *const want[] = { "Accept-Encoding", "text/event-stream", "Origin", "Cookie" };
+    static const char *const want[] = { "Accept-Encoding", "text/event-stream", "Origin",
+                                        "Cookie" };
     const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip") } };
     const struct http_request req = { .headers = h, .headers_count = 1 };
-    struct http_response res = { .headers = { { STR("Vary"), STR("Origin") }, { STR("X"), STR("text/event-stream") },
+    struct http_response res = { .headers = { { STR("Vary"), STR("Origin") },
+                                              { STR("X"), STR("text/event-stream") },
                                               { STR("Vary"), STR("Cookie") } },
                                  .headers_count = 3 };
     http_response_compress(&req, &res);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/header.h"
 
@@ -10,7 +10,11 @@ static void names_become_canonical(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "user-agent", "User-Agent" }, { "X-PROMETHEUS-id", "X-Prometheus-Id" }, { "a b", "a b" }, { "etag", "Etag" }, { "", "" },
+        { "user-agent", "User-Agent" },
+        { "X-PROMETHEUS-id", "X-Prometheus-Id" },
+        { "a b", "a b" },
+        { "etag", "Etag" },
+        { "", "" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf b = { 0 };
@@ -19,7 +23,8 @@ static void names_become_canonical(void **state)
         buf_deinit(&b);
     }
     assert_true(http_header_name_valid(STR("X-a_1")));
-    assert_false(http_header_name_valid(STR("")) || http_header_name_valid(STR("a:b")) || http_header_name_valid(STR("a\n")));
+    assert_false(http_header_name_valid(STR("")) || http_header_name_valid(STR("a:b")) ||
+                 http_header_name_valid(STR("a\n")));
     assert_true(http_header_value_valid(STR("a\tb \303\251")));
     assert_false(http_header_value_valid(STR("a\r\nb")) || http_header_value_valid(STR("a\0b")));
 }
@@ -57,15 +62,25 @@ static void media_types_are_parsed_with_their_parameters(void **state)
     struct http_media_type m;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(http_media_type_parse(&a, STR(" Text/PLAIN ; Charset=\"utf-8\"; q=\"a\\\"b;c\" ;"), &m, &err));
+    assert_true(http_media_type_parse(&a, STR(" Text/PLAIN ; Charset=\"utf-8\"; q=\"a\\\"b;c\" ;"),
+                                      &m, &err));
     assert_true(str_eq(m.type, STR("text/plain")));
     assert_true(str_eq(http_media_param(&m, STR("charset")), STR("utf-8")));
     assert_true(str_eq(http_media_param(&m, STR("q")), STR("a\"b;c")));
-    assert_true(http_media_type_parse(&a, STR("a/b; c=d; C=\"d\""), &m, &err)); /* said twice, not two things */
+    assert_true(http_media_type_parse(&a, STR("a/b; c=d; C=\"d\""), &m,
+                                      &err)); /* said twice, not two things */
     assert_int_equal(m.params_count, 1);
-    assert_true(http_media_type_parse(&a, STR("a/b; c=\"d\\e\""), &m, &err)); /* a letter is never escaped */
+    assert_true(http_media_type_parse(&a, STR("a/b; c=\"d\\e\""), &m,
+                                      &err)); /* a letter is never escaped */
     assert_true(str_eq(http_media_param(&m, STR("c")), STR("d\\e")));
-    static const char *const bad[] = { "", " ", ";a=b", "a b/c", "text/", "text/a b", "text/plain; x", "text/plain; x=a b",
+    static const char *const bad[] = { "",
+                                       " ",
+                                       ";a=b",
+                                       "a b/c",
+                                       "text/",
+                                       "text/a b",
+                                       "text/plain; x",
+                                       "text/plain; x=a b",
                                        "text/plain; a=1; a=2" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         if (http_media_type_parse(&a, str_c(bad[i]), &m, &err))

@@ -34,7 +34,8 @@ static void only_the_proxy_is_believed(void **state)
 
 static void two_names_are_none(void **state)
 {
-    static const struct http_header forged[] = { { STR_INIT("X-User"), STR_INIT("root") }, { STR_INIT("X-User"), STR_INIT("ann") } };
+    static const struct http_header forged[] = { { STR_INIT("X-User"), STR_INIT("root") },
+                                                 { STR_INIT("X-User"), STR_INIT("ann") } };
     (void)state;
     assert_int_equal(user_of("10.1.2.3:55", forged, 2).n, 0);
 }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/message.h"
 
@@ -15,7 +15,9 @@ static void assert_str(struct str got, const char *want)
 static void headers_are_found_in_any_case_and_the_first_counts(void **state)
 {
     (void)state;
-    const struct http_header h[] = { { STR("Accept"), STR("a") }, { STR("ACCEPT"), STR("b") }, { STR("X"), STR("") } };
+    const struct http_header h[] = { { STR("Accept"), STR("a") },
+                                     { STR("ACCEPT"), STR("b") },
+                                     { STR("X"), STR("") } };
     const struct http_request req = { .headers = h, .headers_count = 3 };
     assert_str(http_request_header(&req, STR("accept")), "a");
     assert_str(http_request_header(&req, STR("nope")), "");

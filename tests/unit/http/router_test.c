@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/router.h"
 
@@ -40,12 +40,22 @@ static void the_more_literal_pattern_wins_and_parameters_are_slices(void **state
         const char *method, *path;
         int id;
     } cases[] = {
-        { "GET", "/", 1 },          { "GET", "/alerts", 2 },     { "POST", "/alerts", 2 },     { "GET", "/silence/x", 4 },
-        { "DELETE", "/silence/new", 5 }, { "GET", "/silence/new", 6 }, { "GET", "/assets/a/b.css", 7 }, { "GET", "/assets/", 7 },
-        { "GET", "/debug/", 8 },    { "GET", "/a/1/c/2", 9 },    { "OPTIONS", "/api/x/y", 10 }, { "GET", "/a//c/2", 9 },
+        { "GET", "/", 1 },
+        { "GET", "/alerts", 2 },
+        { "POST", "/alerts", 2 },
+        { "GET", "/silence/x", 4 },
+        { "DELETE", "/silence/new", 5 },
+        { "GET", "/silence/new", 6 },
+        { "GET", "/assets/a/b.css", 7 },
+        { "GET", "/assets/", 7 },
+        { "GET", "/debug/", 8 },
+        { "GET", "/a/1/c/2", 9 },
+        { "OPTIONS", "/api/x/y", 10 },
+        { "GET", "/a//c/2", 9 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        enum http_route_result r = http_route(HTTP_ROUTES(routes), str_c(cases[i].method), str_c(cases[i].path), &a, &m);
+        enum http_route_result r =
+            http_route(HTTP_ROUTES(routes), str_c(cases[i].method), str_c(cases[i].path), &a, &m);
         if (r != HTTP_ROUTE_FOUND || ((const struct row *)m.route)->id != cases[i].id)
             fail_msg("%s %s: %d", cases[i].method, cases[i].path, (int)r);
     }
@@ -85,7 +95,8 @@ static void what_is_not_found_is_told_apart(void **state)
     assert_str(m.fixed, "/alerts");
     assert_int_equal(ROUTE("GET", "/case/AbC"), HTTP_ROUTE_FIXED);
     assert_str(m.fixed, "/Case/AbC");
-    assert_int_equal(ROUTE("PUT", "/alerts/"), HTTP_ROUTE_NOT_FOUND); /* no PUT anywhere: no redirect */
+    assert_int_equal(ROUTE("PUT", "/alerts/"),
+                     HTTP_ROUTE_NOT_FOUND); /* no PUT anywhere: no redirect */
     arena_deinit(&a);
 }
 
@@ -129,7 +140,8 @@ static void a_redirect_never_leads_to_another_host(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     struct http_request req = { .method = STR("GET"), .arena = &a };
     struct http_response res = { 0 };
-    enum http_route_result r = http_route(HTTP_ROUTES(open), STR("GET"), STR("//evil.example"), &a, &m);
+    enum http_route_result r =
+        http_route(HTTP_ROUTES(open), STR("GET"), STR("//evil.example"), &a, &m);
     assert_int_equal(r, HTTP_ROUTE_SLASH);
     http_answer_unrouted(&res, &req, r, &m, STR_EMPTY);
     assert_str(res.headers[0].value, "/evil.example/");

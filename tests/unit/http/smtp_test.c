@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/smtp.h"
 
@@ -11,8 +11,13 @@ static const struct str recipients[] = { STR_INIT("b@y"), STR_INIT("c@z") };
 
 static struct smtp_job job(void)
 {
-    return (struct smtp_job){ .host = STR("mail.test"), .port = STR("25"), .hello = STR("me"), .from = STR("a@x"),
-                              .to = recipients, .to_count = 2, .message = STR("Subject: hi\r\n\r\nbody\r\n") };
+    return (struct smtp_job){ .host = STR("mail.test"),
+                              .port = STR("25"),
+                              .hello = STR("me"),
+                              .from = STR("a@x"),
+                              .to = recipients,
+                              .to_count = 2,
+                              .message = STR("Subject: hi\r\n\r\nbody\r\n") };
 }
 
 /* Plays `script` (server's lines and "> " client's lines, "TLS" for the handshake, "EOF"); the result is in d. */
@@ -28,13 +33,15 @@ static void play(struct smtp_dialogue *d, const struct smtp_job *j, bool tls, co
             buf_c(&want, "\r\n");
             struct str got = str_sub(buf_view(&d->out), 0, want.n);
             if (!str_eq(got, buf_view(&want)))
-                fail_msg("client said \"%.*s\", not \"%.*s\"", STR_ARG(buf_view(&d->out)), STR_ARG(line));
+                fail_msg("client said \"%.*s\", not \"%.*s\"", STR_ARG(buf_view(&d->out)),
+                         STR_ARG(line));
             buf_erase_front(&d->out, want.n);
             buf_deinit(&want);
             continue;
         }
         if (d->out.n)
-            fail_msg("client said \"%.*s\" before \"%.*s\"", STR_ARG(buf_view(&d->out)), STR_ARG(line));
+            fail_msg("client said \"%.*s\" before \"%.*s\"", STR_ARG(buf_view(&d->out)),
+                     STR_ARG(line));
         if (str_eq(line, STR("TLS"))) {
             assert_int_equal(d->want, SMTP_WANT_TLS);
             smtp_dialogue_tls_done(d);
@@ -51,7 +58,9 @@ static void play(struct smtp_dialogue *d, const struct smtp_job *j, bool tls, co
     assert_int_equal(d->want, SMTP_WANT_CLOSE);
 }
 
-#define MAIL "> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> RCPT TO:<c@z>\n251 forwarded\n> DATA\n354 go\n"
+#define MAIL                                                                                       \
+    "> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> RCPT TO:<c@z>\n251 forwarded\n> "       \
+    "DATA\n354 go\n"
 #define BODY "> Subject: hi\n> \n> body\n> .\n"
 
 static void a_plain_delivery(void **state)
@@ -59,10 +68,12 @@ static void a_plain_delivery(void **state)
     (void)state;
     struct smtp_dialogue d;
     struct smtp_job j = job();
-    play(&d, &j, false, "220 hello\n> EHLO me\n250 mail.test\n" MAIL BODY "250 queued\n> QUIT\n221 bye");
+    play(&d, &j, false,
+         "220 hello\n> EHLO me\n250 mail.test\n" MAIL BODY "250 queued\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
-    play(&d, &j, false, "220 hello\n> EHLO me\n250 mail.test\n" MAIL BODY "250 queued\n> QUIT\nEOF");
+    play(&d, &j, false,
+         "220 hello\n> EHLO me\n250 mail.test\n" MAIL BODY "250 queued\n> QUIT\nEOF");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
     j.hello = STR_EMPTY;
@@ -80,7 +91,8 @@ static void an_old_server_is_greeted_with_helo_and_has_no_extensions(void **stat
     struct smtp_dialogue d;
     struct smtp_job j = job();
     j.auth_username = STR("u");
-    play(&d, &j, false, "220 hi\n> EHLO me\n502 what\n> HELO me\n250 ok\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
+    play(&d, &j, false,
+         "220 hi\n> EHLO me\n502 what\n> HELO me\n250 ok\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
     play(&d, &j, false, "220 hi\n> EHLO me\n502 what\n> HELO me\n550 go away\n> QUIT\n221 bye");
@@ -95,16 +107,17 @@ static void starttls_is_required_or_left_alone(void **state)
     struct smtp_job j = job();
     j.require_tls = true;
     play(&d, &j, false,
-         "220 hi\n> EHLO me\n250-m\n250-AUTH PLAIN\n250 STARTTLS\n> STARTTLS\n220 go\nTLS\n> EHLO me\n250 m\n" MAIL BODY
-         "250 ok\n> QUIT\n221 bye");
+         "220 hi\n> EHLO me\n250-m\n250-AUTH PLAIN\n250 STARTTLS\n> STARTTLS\n220 go\nTLS\n> EHLO "
+         "me\n250 m\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
     play(&d, &j, false, "220 hi\n> EHLO me\n250 m\n> QUIT\n221 bye");
-    assert_string_equal(d.result.err.text,
-                        "'require_tls' is true (default) but \"mail.test:25\" does not advertise the STARTTLS extension");
+    assert_string_equal(d.result.err.text, "'require_tls' is true (default) but \"mail.test:25\" "
+                                           "does not advertise the STARTTLS extension");
     assert_true(d.result.retry);
     smtp_dialogue_deinit(&d);
-    play(&d, &j, false, "220 hi\n> EHLO me\n250-m\n250 STARTTLS\n> STARTTLS\n454 later\n> QUIT\n221 bye");
+    play(&d, &j, false,
+         "220 hi\n> EHLO me\n250-m\n250 STARTTLS\n> STARTTLS\n454 later\n> QUIT\n221 bye");
     assert_string_equal(d.result.err.text, "send STARTTLS command: 454 later");
     smtp_dialogue_deinit(&d);
     j.implicit_tls = true;
@@ -112,7 +125,8 @@ static void starttls_is_required_or_left_alone(void **state)
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
     j.require_tls = j.implicit_tls = false;
-    play(&d, &j, false, "220 hi\n> EHLO me\n250-m\n250 STARTTLS\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
+    play(&d, &j, false,
+         "220 hi\n> EHLO me\n250-m\n250 STARTTLS\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
 }
@@ -125,7 +139,8 @@ static void what_comes_in_clear_text_after_the_go_is_thrown_away(void **state)
     j.require_tls = true;
     smtp_dialogue_init(&d, &j);
     smtp_dialogue_start(&d, false);
-    smtp_dialogue_feed(&d, STR("220 hi\r\n250-m\r\n250 STARTTLS\r\n220 go\r\n250-evil\r\n250 AUTH PLAIN\r\n25"));
+    smtp_dialogue_feed(
+        &d, STR("220 hi\r\n250-m\r\n250 STARTTLS\r\n220 go\r\n250-evil\r\n250 AUTH PLAIN\r\n25"));
     assert_int_equal(d.want, SMTP_WANT_TLS);
     buf_reset(&d.out);
     smtp_dialogue_tls_done(&d);
@@ -144,26 +159,33 @@ static void mechanisms_are_tried_in_the_servers_order(void **state)
         bool tls;
         const char *want; /* NULL: delivered */
     } cases[] = {
-        { "PLAIN LOGIN CRAM-MD5", "> AUTH PLAIN aWQAdQBw\n235 ok\n", STR_INIT("p"), STR_INIT("s"), STR_INIT(""), true, NULL },
-        { "LOGIN PLAIN", "> AUTH LOGIN\n334 VXNlcm5hbWU6\n> dQ==\n334 UGFzc3dvcmQ6\n> cA==\n235 ok\n", STR_INIT("p"), STR_INIT(""),
-          STR_INIT(""), false, NULL },
+        { "PLAIN LOGIN CRAM-MD5", "> AUTH PLAIN aWQAdQBw\n235 ok\n", STR_INIT("p"), STR_INIT("s"),
+          STR_INIT(""), true, NULL },
+        { "LOGIN PLAIN",
+          "> AUTH LOGIN\n334 VXNlcm5hbWU6\n> dQ==\n334 UGFzc3dvcmQ6\n> cA==\n235 ok\n",
+          STR_INIT("p"), STR_INIT(""), STR_INIT(""), false, NULL },
         { "CRAM-MD5 PLAIN",
           "> AUTH CRAM-MD5\n334 PDE4OTYuNjk3MTcwOTUyQHBvc3RvZmZpY2UucmVzdG9uLm1jaS5uZXQ+\n"
           "> dSA1YTNhMTEwYTczNTg1MWYyOGRjMTc5MGJhZTg2NTBlOQ==\n235 ok\n",
           STR_INIT("p"), STR_INIT("s"), STR_INIT(""), false, NULL },
-        { "CRAM-MD5 LOGIN", "> AUTH LOGIN\n334 dXNlcm5hbWU6\n> dQ==\n334 cGFzc3dvcmQ6\n> cA==\n235 ok\n", STR_INIT("p"), STR_INIT(""),
-          STR_INIT(""), false, NULL },
-        { "CRAM-MD5 PLAIN LOGIN X plain", "> QUIT\n221 bye", STR_INIT(""), STR_INIT(""), STR_INIT(""), true,
-          "find auth mechanism: missing secret for CRAM-MD5 auth mechanism\nmissing password for PLAIN auth mechanism\n"
-          "missing password for LOGIN auth mechanism\nunknown auth mechanism: X\nunknown auth mechanism: plain" },
-        { "PLAIN", "> QUIT\n221 bye", STR_INIT(""), STR_INIT(""), STR_INIT("could not read f: open f: no such file or directory"), true,
+        { "CRAM-MD5 LOGIN",
+          "> AUTH LOGIN\n334 dXNlcm5hbWU6\n> dQ==\n334 cGFzc3dvcmQ6\n> cA==\n235 ok\n",
+          STR_INIT("p"), STR_INIT(""), STR_INIT(""), false, NULL },
+        { "CRAM-MD5 PLAIN LOGIN X plain", "> QUIT\n221 bye", STR_INIT(""), STR_INIT(""),
+          STR_INIT(""), true,
+          "find auth mechanism: missing secret for CRAM-MD5 auth mechanism\nmissing password for "
+          "PLAIN auth mechanism\n"
+          "missing password for LOGIN auth mechanism\nunknown auth mechanism: X\nunknown auth "
+          "mechanism: plain" },
+        { "PLAIN", "> QUIT\n221 bye", STR_INIT(""), STR_INIT(""),
+          STR_INIT("could not read f: open f: no such file or directory"), true,
           "find auth mechanism: could not read f: open f: no such file or directory" },
         { "PLAIN", "> QUIT\n221 bye", STR_INIT("p"), STR_INIT(""), STR_INIT(""), false,
           "*smtp.plainAuth auth: unencrypted connection" },
-        { "LOGIN", "> AUTH LOGIN\n535 5.7.8 bad\n> *\n501 ok\n> QUIT\n221 bye", STR_INIT("p"), STR_INIT(""), STR_INIT(""), true,
-          "*email.loginAuth auth: 535 5.7.8 bad" },
-        { "LOGIN", "> AUTH LOGIN\n334 Zm9v\n> *\n501 ok\n> QUIT\n221 bye", STR_INIT("p"), STR_INIT(""), STR_INIT(""), true,
-          "*email.loginAuth auth: unexpected server challenge" },
+        { "LOGIN", "> AUTH LOGIN\n535 5.7.8 bad\n> *\n501 ok\n> QUIT\n221 bye", STR_INIT("p"),
+          STR_INIT(""), STR_INIT(""), true, "*email.loginAuth auth: 535 5.7.8 bad" },
+        { "LOGIN", "> AUTH LOGIN\n334 Zm9v\n> *\n501 ok\n> QUIT\n221 bye", STR_INIT("p"),
+          STR_INIT(""), STR_INIT(""), true, "*email.loginAuth auth: unexpected server challenge" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct smtp_dialogue d;
@@ -174,7 +196,8 @@ static void mechanisms_are_tried_in_the_servers_order(void **state)
         j.auth_password = cases[i].password;
         j.auth_secret = cases[i].secret;
         j.auth_password_error = cases[i].password_error;
-        buf_printf(&script, "220 hi\n> EHLO me\n250-m\n250 AUTH %s\n%s", cases[i].mechanisms, cases[i].script);
+        buf_printf(&script, "220 hi\n> EHLO me\n250-m\n250 AUTH %s\n%s", cases[i].mechanisms,
+                   cases[i].script);
         if (!cases[i].want)
             buf_c(&script, MAIL BODY "250 ok\n> QUIT\n221 bye");
         play(&d, &j, cases[i].tls, script.p);
@@ -197,7 +220,8 @@ static void plain_is_sent_in_clear_text_to_this_machine_only(void **state)
         j.host = str_c(local[i]);
         j.auth_username = j.auth_password = STR("u");
         play(&d, &j, false,
-             "220 hi\n> EHLO me\n250-m\n250 AUTH PLAIN\n> AUTH PLAIN AHUAdQ==\n235 ok\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
+             "220 hi\n> EHLO me\n250-m\n250 AUTH PLAIN\n> AUTH PLAIN AHUAdQ==\n235 ok\n" MAIL BODY
+             "250 ok\n> QUIT\n221 bye");
         assert_true(d.result.delivered);
         smtp_dialogue_deinit(&d);
     }
@@ -212,12 +236,15 @@ static void failures_name_their_step(void **state)
         { "554 no\n> QUIT\n221 bye", "create SMTP client: 554 no" },
         { "EOF", "create SMTP client: EOF" },
         { "220 hi\n> EHLO me\nEOF", "send EHLO command: EOF" },
-        { "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n550 who?\n> QUIT\n221 bye",
+        { "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n550 who?\n> "
+          "QUIT\n221 bye",
           "send RCPT command: 550 who?" },
-        { "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> RCPT TO:<c@z>\n250 ok\n> DATA\n"
+        { "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<a@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> RCPT "
+          "TO:<c@z>\n250 ok\n> DATA\n"
           "550-not\n550 today\n> QUIT\n221 bye",
           "send DATA command: 550 not\ntoday" },
-        { "220 hi\n> EHLO me\n250 m\n" MAIL BODY "552 too big\n> QUIT\n221 bye", "delivery failure: 552 too big" },
+        { "220 hi\n> EHLO me\n250 m\n" MAIL BODY "552 too big\n> QUIT\n221 bye",
+          "delivery failure: 552 too big" },
         { "220 hi\n> EHLO me\n250 m\n" MAIL BODY "EOF", "delivery failure: EOF" },
         { "22", "create SMTP client: short response: \"22\"" },
         { "hello world", "create SMTP client: invalid response: \"hello world\"" },
@@ -251,7 +278,8 @@ static void rendering_comes_after_authentication_and_dots_are_stuffed(void **sta
     j.render = render;
     j.render_arg = &j;
     play(&d, &j, false,
-         "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<late@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> DATA\n354 go\n"
+         "220 hi\n> EHLO me\n250 m\n> MAIL FROM:<late@x>\n250 ok\n> RCPT TO:<b@y>\n250 ok\n> "
+         "DATA\n354 go\n"
          "> ..dot\n> ...two\n> last\n> .\n250 ok\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
@@ -269,7 +297,8 @@ static void an_address_cannot_break_out_of_its_line(void **state)
     struct smtp_job j = job();
     j.from = STR("a@x>\r\nRCPT TO:<evil@x");
     play(&d, &j, false, "220 hi\n> EHLO me\n250 m\n> QUIT\n221 bye");
-    assert_string_equal(d.result.err.text, "send MAIL command: smtp: A line must not contain CR or LF");
+    assert_string_equal(d.result.err.text,
+                        "send MAIL command: smtp: A line must not contain CR or LF");
     smtp_dialogue_deinit(&d);
 }
 
@@ -300,7 +329,9 @@ static void a_reply_goes_on_until_a_line_with_its_own_code_ends_it(void **state)
     (void)state;
     struct smtp_dialogue d;
     struct smtp_job j = job();
-    play(&d, &j, false, "220-hi\nfor members only\n42\n220 go on\n> EHLO me\n250-m\n220 odd\n250 ok\n" MAIL BODY "250 ok\n> QUIT\n221 bye");
+    play(&d, &j, false,
+         "220-hi\nfor members only\n42\n220 go on\n> EHLO me\n250-m\n220 odd\n250 ok\n" MAIL BODY
+         "250 ok\n> QUIT\n221 bye");
     assert_true(d.result.delivered);
     smtp_dialogue_deinit(&d);
     play(&d, &j, false, "554-no\nreally\n554 not\n> QUIT\n221 bye");
@@ -335,7 +366,8 @@ static void lines_and_replies_are_taken_up_to_their_limits(void **state)
         play(&d, &j, false, script.p);
         buf_truncate(&script, 200);
         if (over)
-            assert_memory_equal(d.result.err.text, "create SMTP client: response line too long: \"", 45);
+            assert_memory_equal(d.result.err.text, "create SMTP client: response line too long: \"",
+                                45);
         assert_string_equal(over ? d.result.err.text + 45 + script.n : d.result.err.text,
                             over ? "\"" : "send EHLO command: EOF");
         smtp_dialogue_deinit(&d);
@@ -346,7 +378,8 @@ static void lines_and_replies_are_taken_up_to_their_limits(void **state)
         buf_c(&script, over ? "220\n> QUIT" : "220\n> EHLO me\nEOF");
         play(&d, &j, false, script.p);
         assert_string_equal(d.result.err.text,
-                            over ? "create SMTP client: unexpected response: \"220\"" : "send EHLO command: EOF");
+                            over ? "create SMTP client: unexpected response: \"220\""
+                                 : "send EHLO command: EOF");
         assert_int_equal(d.out.n, 0);
         smtp_dialogue_deinit(&d);
         buf_deinit(&script);
@@ -363,17 +396,22 @@ static void the_first_failure_stands_whatever_follows(void **state)
         { "220x", "create SMTP client: invalid response: \"220x\"" },
         { "042\n> QUIT\nEOF\nEOF", "create SMTP client: 042 " },
         { "000 a\n> QUIT\n221", "create SMTP client: 000 a" },
-        { OFFERS("LOGIN") "> AUTH LOGIN\n334 !\n> *\nEOF", "*email.loginAuth auth: illegal base64 data in challenge" },
+        { OFFERS("LOGIN") "> AUTH LOGIN\n334 !\n> *\nEOF",
+          "*email.loginAuth auth: illegal base64 data in challenge" },
         { OFFERS("LOGIN") "> AUTH LOGIN\n334-VXNl\n334 cm5hbWU6\n> *\n?",
           "*email.loginAuth auth: illegal base64 data in challenge" },
-        { OFFERS("LOGIN") "> AUTH LOGIN\n334 eA===\n> *\nEOF", "*email.loginAuth auth: unexpected server challenge" },
+        { OFFERS("LOGIN") "> AUTH LOGIN\n334 eA===\n> *\nEOF",
+          "*email.loginAuth auth: unexpected server challenge" },
         { OFFERS("PLAIN") "> AUTH PLAIN AHUAcA==\n334 VXNlcm5hbWU6\n> *\nEOF",
           "*smtp.plainAuth auth: unexpected server challenge" },
         { OFFERS("PLAIN") "> AUTH PLAIN AHUAcA==\n334 UGFzc3dvcmQ6\n> *\nEOF",
           "*smtp.plainAuth auth: unexpected server challenge" },
-        { OFFERS("X CRAM-MD5") "> QUIT\nEOF", "find auth mechanism: unknown auth mechanism: X\nunreadable" },
-        { "220 hi\n> EHLO me\n250-m\n250-AUTH PLAIN\n250 AUTH Y\n> QUIT\nEOF", "find auth mechanism: unknown auth mechanism: Y" },
-        { "220 hi\n> EHLO me\n250 AUTH PLAIN\n> MAIL FROM:<a@x>\nEOF", "send MAIL command: EOF" }, /* that is its name */
+        { OFFERS("X CRAM-MD5") "> QUIT\nEOF",
+          "find auth mechanism: unknown auth mechanism: X\nunreadable" },
+        { "220 hi\n> EHLO me\n250-m\n250-AUTH PLAIN\n250 AUTH Y\n> QUIT\nEOF",
+          "find auth mechanism: unknown auth mechanism: Y" },
+        { "220 hi\n> EHLO me\n250 AUTH PLAIN\n> MAIL FROM:<a@x>\nEOF",
+          "send MAIL command: EOF" }, /* that is its name */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct smtp_dialogue d;
@@ -398,7 +436,8 @@ static void what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_log
     j.require_tls = true;
     j.auth_username = j.auth_password = STR("u");
     play(&d, &j, false,
-         "220 hi\n> EHLO me\n250-m\n250-8BITMIME\n250-AUTH LOGIN\n250 STARTTLS\n> STARTTLS\n220 go\nTLS\n> EHLO me\n250 m\n"
+         "220 hi\n> EHLO me\n250-m\n250-8BITMIME\n250-AUTH LOGIN\n250 STARTTLS\n> STARTTLS\n220 "
+         "go\nTLS\n> EHLO me\n250 m\n"
          "> MAIL FROM:<a@x>\nEOF");
     smtp_dialogue_deinit(&d);
 }
@@ -406,7 +445,9 @@ static void what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_log
 static void a_message_gets_the_line_ends_that_it_lacks(void **state)
 {
     (void)state;
-    static const char *const cases[][2] = { { "", ".\r\n" }, { "\na.\r\n\n", "\r\na.\r\n\r\n.\r\n" }, { "a\n", "a\r\n.\r\n" } };
+    static const char *const cases[][2] = { { "", ".\r\n" },
+                                            { "\na.\r\n\n", "\r\na.\r\n\r\n.\r\n" },
+                                            { "a\n", "a\r\n.\r\n" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct smtp_dialogue d;
         struct smtp_job j = job();
@@ -430,8 +471,9 @@ static void a_connection_that_fails_says_whether_it_was_to_have_tls(void **state
         j.implicit_tls = implicit;
         smtp_dialogue_init(&d, &j);
         smtp_dialogue_broken(&d, &(struct err){ .code = ERR_IO, .text = "refused" });
-        assert_string_equal(d.result.err.text, implicit ? "establish TLS connection to server: refused"
-                                                        : "establish connection to server: refused");
+        assert_string_equal(d.result.err.text, implicit
+                                                   ? "establish TLS connection to server: refused"
+                                                   : "establish connection to server: refused");
         smtp_dialogue_deinit(&d);
         play(&d, &j, implicit, "EOF");
         assert_string_equal(d.result.err.text, "create SMTP client: EOF");

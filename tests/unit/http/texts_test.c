@@ -49,7 +49,8 @@ static void url(void)
 {
     struct http_url u, base;
     struct err err = { 0 };
-    if (!(scenario_has("request") ? http_url_parse_request : http_url_parse)(scenario_arena(), word(1), &u, &err)) {
+    if (!(scenario_has("request") ? http_url_parse_request : http_url_parse)(scenario_arena(),
+                                                                             word(1), &u, &err)) {
         say_error(&err);
         return;
     }
@@ -92,7 +93,8 @@ static void address(void)
     struct ip_prefix p;
     if (ip_parse(word(1), &ip))
         ip_write(&b, &ip);
-    scenario_say("%s%s%s%s%s%s", b.n ? shown_buf(&b) : "none", ip_is_loopback(&ip) ? " loopback" : "",
+    scenario_say("%s%s%s%s%s%s", b.n ? shown_buf(&b) : "none",
+                 ip_is_loopback(&ip) ? " loopback" : "",
                  ip_is_unspecified(&ip) ? " unspecified" : "", ip_is_private(&ip) ? " private" : "",
                  ip_is_link_local(&ip) ? " link-local" : "",
                  !scenario_has("in")                  ? ""
@@ -130,12 +132,14 @@ static void header(void)
 {
     struct buf b = { 0 };
     http_header_canonical(&b, word(1));
-    scenario_say("%s: name %d, value %d", shown_buf(&b), http_header_name_valid(word(1)), http_header_value_valid(word(1)));
+    scenario_say("%s: name %d, value %d", shown_buf(&b), http_header_name_valid(word(1)),
+                 http_header_value_valid(word(1)));
 }
 
 static void quality(void)
 {
-    scenario_say("%u", (scenario_has("encoding") ? http_accept_encoding_quality : http_accept_quality)(word(1), word(2)));
+    scenario_say("%u", (scenario_has("encoding") ? http_accept_encoding_quality
+                                                 : http_accept_quality)(word(1), word(2)));
 }
 
 static void media(void)
@@ -155,8 +159,12 @@ static void media(void)
 static void params(void)
 {
     const struct http_header type = { STR("Content-Type"), option("type") };
-    const struct http_request req = { .method = scenario_has("method") ? option("method") : STR("POST"),
-                                      .query = word(1), .body = word(2), .headers = &type, .headers_count = 1,
+    const struct http_request req = { .method =
+                                          scenario_has("method") ? option("method") : STR("POST"),
+                                      .query = word(1),
+                                      .body = word(2),
+                                      .headers = &type,
+                                      .headers_count = 1,
                                       .arena = scenario_arena() };
     struct http_params ps = { .n = 9, .fault = STR("old") };
     struct buf b = { 0 };
@@ -193,18 +201,28 @@ static void sign(void)
         struct err err = { 0 };
         const struct http_header h = { STR("A"), word(3 + i) };
         assert_true(http_url_parse(scenario_arena(), word(1 + i), &u, &err));
-        const struct sigv4_request r = { STR("GET"), &u, &h, 1, i ? STR_EMPTY : option("body"), i ? option("hash") : STR_EMPTY,
-                                         STR("r"), STR("s"), { 0, 0 } };
+        const struct sigv4_request r = { STR("GET"),
+                                         &u,
+                                         &h,
+                                         1,
+                                         i ? STR_EMPTY : option("body"),
+                                         i ? option("hash") : STR_EMPTY,
+                                         STR("r"),
+                                         STR("s"),
+                                         { 0, 0 } };
         n[i] = sigv4_sign(scenario_arena(), &r, &(struct sigv4_credentials){ 0 }, out[i]);
     }
-    scenario_say("%s", str_eq(out[0][n[0] - 1].value, out[1][n[1] - 1].value) ? "alike" : "otherwise");
+    scenario_say("%s",
+                 str_eq(out[0][n[0] - 1].value, out[1][n[1] - 1].value) ? "alike" : "otherwise");
 }
 
 /* The networks, the peer, and the name in its header. */
 static void login(void)
 {
     const struct http_header headers[] = { { STR("U"), word(3) }, { STR("Other"), STR("x") } };
-    const struct http_request req = { .peer = word(2), .headers = headers, .headers_count = 2, .arena = scenario_arena() };
+    const struct http_request req = {
+        .peer = word(2), .headers = headers, .headers_count = 2, .arena = scenario_arena()
+    };
     struct http_login l = { .from_count = HTTP_LOGIN_NETWORKS_MAX };
     struct err err = { 0 };
     if (http_login_init(&l, STR("U"), scenario_has("nowhere") ? (struct str){ 0 } : word(1), &err))
@@ -227,12 +245,15 @@ static void say_response(struct http_response *res)
 static void route(void)
 {
     static const struct http_route table[] = {
-        { "GET", "/f/*rest" },     { "GET", "/f/:a" },        { "GET", "/f/:b" },        { "GET", "/f/lit" },
-        { "GET", "/:a/x/y" },      { "GET", "/g/:a/:b" },     { "GET", "/g/:a/z" },      { "GET", "/Files/*rest" },
-        { "HEAD,POST", "/dir/" },  { "OPTIONS", "/dir/" },    { "POST", "/dir/" },       { "PUT", "/" },
-        { "PUT", "/p/:a" },        { "DELETE", "/*all" },     { "PATCH", "/<'\">&/" },
+        { "GET", "/f/*rest" },  { "GET", "/f/:a" },        { "GET", "/f/:b" },
+        { "GET", "/f/lit" },    { "GET", "/:a/x/y" },      { "GET", "/g/:a/:b" },
+        { "GET", "/g/:a/z" },   { "GET", "/Files/*rest" }, { "HEAD,POST", "/dir/" },
+        { "OPTIONS", "/dir/" }, { "POST", "/dir/" },       { "PUT", "/" },
+        { "PUT", "/p/:a" },     { "DELETE", "/*all" },     { "PATCH", "/<'\">&/" },
     };
-    const struct http_request req = { .method = word(1), .query = option("query"), .arena = scenario_arena() };
+    const struct http_request req = { .method = word(1),
+                                      .query = option("query"),
+                                      .arena = scenario_arena() };
     struct http_route_match m = { .params_count = 1 };
     struct http_response res = { 0 };
     struct buf b = { 0 };
@@ -271,7 +292,8 @@ static struct str read_answer(struct str bytes, size_t step)
     bool ok = state != HTTP_ANSWER_FAILED && http_answer_end(&reader, &err);
     buf_printf(&said, "%d", reader.status);
     if (ok)
-        buf_printf(&said, " %s, %s, %zu left", state == HTTP_ANSWER_DONE ? "done" : "ends with the connection",
+        buf_printf(&said, " %s, %s, %zu left",
+                   state == HTTP_ANSWER_DONE ? "done" : "ends with the connection",
                    reader.keep_alive ? "stays" : "goes", part.n + bytes.n);
     field(&said, "body", arena_str_take(scenario_arena(), &body));
     field(&said, "X", ok ? http_answer_header(&reader, STR("X")) : STR_EMPTY);
@@ -298,7 +320,11 @@ static void say_object(const struct bind_type *type, const void *object)
     yaml_emit_finish(e);
     yaml_emitter_free(e);
     for (struct str rest = buf_view(&text), one; rest.n && str_split(&rest, '\n', &one);)
-        buf_printf(&line, "%s%s", !line.n ? "" : line.p[line.n - 1] == ':' ? " " : ", ", shown(str_trim(one)));
+        buf_printf(&line, "%s%s",
+                   !line.n                     ? ""
+                   : line.p[line.n - 1] == ':' ? " "
+                                               : ", ",
+                   shown(str_trim(one)));
     scenario_say("%s", shown_buf(&line));
     buf_deinit(&text);
 }
@@ -308,7 +334,8 @@ static void client(void)
 {
     struct http_client_config c = { 0 };
     struct err err = { 0 };
-    if (!words_bind(&http_client_config_bind, scenario_word(1), &c, &err) || !http_client_config_check_build(&c, &err)) {
+    if (!words_bind(&http_client_config_bind, scenario_word(1), &c, &err) ||
+        !http_client_config_check_build(&c, &err)) {
         say_error(&err);
         return;
     }
@@ -344,7 +371,8 @@ static void web(void)
     else if (scenario_has("show"))
         say_object(&web_config_bind, &c);
     else
-        scenario_say("TLS %d, client_auth %d, %zu users", c.tls_enabled, (int)c.tls.client_auth, c.users.n);
+        scenario_say("TLS %d, client_auth %d, %zu users", c.tls_enabled, (int)c.tls.client_auth,
+                     c.users.n);
 }
 
 static void mesh(void)
@@ -374,10 +402,11 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "url", url },       { "path", path },     { "encode", encode }, { "address", address }, { "proxy", proxy },
-        { "wanted", wanted }, { "header", header }, { "media", media },   { "quality", quality }, { "params", params },
-        { "basic", basic },   { "sign", sign },     { "login", login },   { "route", route },     { "answer", answer },
-        { "client", client }, { "urls", urls },     { "web", web },       { "mesh", mesh },       { 0 },
+        { "url", url },         { "path", path },     { "encode", encode }, { "address", address },
+        { "proxy", proxy },     { "wanted", wanted }, { "header", header }, { "media", media },
+        { "quality", quality }, { "params", params }, { "basic", basic },   { "sign", sign },
+        { "login", login },     { "route", route },   { "answer", answer }, { "client", client },
+        { "urls", urls },       { "web", web },       { "mesh", mesh },     { 0 },
     };
     static const char *const paths[] = { "tests/unit/http/urls.scn", "tests/unit/http/messages.scn",
                                          "tests/unit/http/configs.scn", NULL };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/url.h"
 
@@ -41,17 +41,22 @@ static void urls_are_read_and_written_as_go_does(void **state)
         { "http://[::1]:9090/x", "http://[::1]:9090/x", "", "::1", "9090", "/x" },
         { "http://[fe80::1%25en0]/", "http://[fe80::1%25en0]/", "", "fe80::1%en0", "", "/" },
         { "http://[::1", NULL, "parse \"http://[::1\": missing ']' in host", "", "", "" },
-        { "http://[fe80::1%25%zz]/", NULL, "parse \"http://[fe80::1%25%zz]/\": invalid URL escape \"%zz\"", "", "", "" },
-        { "http://[1.2.3.4]/", NULL, "parse \"http://[1.2.3.4]/\": invalid IP-literal", "", "", "" },
-        { "http://h:x/", NULL, "parse \"http://h:x/\": invalid port \":x\" after host", "", "", "" },
+        { "http://[fe80::1%25%zz]/", NULL,
+          "parse \"http://[fe80::1%25%zz]/\": invalid URL escape \"%zz\"", "", "", "" },
+        { "http://[1.2.3.4]/", NULL, "parse \"http://[1.2.3.4]/\": invalid IP-literal", "", "",
+          "" },
+        { "http://h:x/", NULL, "parse \"http://h:x/\": invalid port \":x\" after host", "", "",
+          "" },
         { "http://fd00::1:90/", "http://fd00::1:90/", "", "fd00::1", "90", "/" },
-        { "http://h:80:x/", NULL, "parse \"http://h:80:x/\": invalid port \":x\" after host", "", "", "" },
+        { "http://h:80:x/", NULL, "parse \"http://h:80:x/\": invalid port \":x\" after host", "",
+          "", "" },
         { "foo://h:80:90/", "foo://h:80:90/", "", "h:80", "90", "/" },
         { "http://h:/p", "http://h:/p", "", "h", "", "/p" },
         { "mailto:a@b", "mailto:a@b", "", "", "", "" },
         { "a:b", "a:b", "", "", "", "" },
         { ":foo", NULL, "parse \":foo\": missing protocol scheme", "", "", "" },
-        { "1http://x", NULL, "parse \"1http://x\": first path segment in URL cannot contain colon", "", "", "" },
+        { "1http://x", NULL, "parse \"1http://x\": first path segment in URL cannot contain colon",
+          "", "", "" },
         { "//h/p", "//h/p", "", "h", "", "/p" },
         { "///p", "///p", "", "", "", "///p" },
         { "/p/q", "/p/q", "", "", "", "/p/q" },
@@ -68,11 +73,14 @@ static void urls_are_read_and_written_as_go_does(void **state)
         { "http://h?x=1", "http://h?x=1", "", "h", "", "" },
         { "http://h#", "http://h", "", "h", "", "" },
         { "http://h/#f%20g", "http://h/#f%20g", "", "h", "", "/" },
-        { "http://h/#%zz", NULL, "parse \"http://h/#%zz\": invalid URL escape \"%zz\"", "", "", "" },
+        { "http://h/#%zz", NULL, "parse \"http://h/#%zz\": invalid URL escape \"%zz\"", "", "",
+          "" },
         { "http://h/a%2Fb?c%2Fd#e%2Ff", "http://h/a%2Fb?c%2Fd#e%2Ff", "", "h", "", "/a/b" },
         { "http://h<>/", "http://h<>/", "", "h<>", "", "/" },
-        { "http://h h/", NULL, "parse \"http://h h/\": invalid character \" \" in host name", "", "", "" },
-        { "http://h/\001", NULL, "parse \"http://h/\\x01\": net/url: invalid control character in URL", "", "", "" },
+        { "http://h h/", NULL, "parse \"http://h h/\": invalid character \" \" in host name", "",
+          "", "" },
+        { "http://h/\001", NULL,
+          "parse \"http://h/\\x01\": net/url: invalid control character in URL", "", "", "" },
         { "*", "*", "", "", "", "*" },
         { "http://h/*", "http://h/*", "", "h", "", "/*" },
         { "http:///p", "http:///p", "", "", "", "/p" },
@@ -81,10 +89,13 @@ static void urls_are_read_and_written_as_go_does(void **state)
         { "file:///etc/x", "file:///etc/x", "", "", "", "/etc/x" },
         { "http://a@b@c/", "http://a%40b@c/", "", "c", "", "/" },
         { "http://a^b@c/", NULL, "parse \"http://a^b@c/\": net/url: invalid userinfo", "", "", "" },
-        { "http://\303\251/\303\274?\303\266#\303\244", "http://%C3%A9/%C3%BC?\303\266#%C3%A4", "", "\303\251", "", "/\303\274" },
+        { "http://\303\251/\303\274?\303\266#\303\244", "http://%C3%A9/%C3%BC?\303\266#%C3%A4", "",
+          "\303\251", "", "/\303\274" },
         { "http://h/!$&'()*+,;=:@[]", "http://h/!$&'()*+,;=:@[]", "", "h", "", "/!$&'()*+,;=:@[]" },
-        { "http://h/\"<>\\^`{|}~", "http://h/%22%3C%3E%5C%5E%60%7B%7C%7D~", "", "h", "", "/\"<>\\^`{|}~" },
-        { "http://h/#!$&'()*+,;=:@/?[]\"<>", "http://h/#!$&%27()*+,;=:@/?%5B%5D%22%3C%3E", "", "h", "", "/" },
+        { "http://h/\"<>\\^`{|}~", "http://h/%22%3C%3E%5C%5E%60%7B%7C%7D~", "", "h", "",
+          "/\"<>\\^`{|}~" },
+        { "http://h/#!$&'()*+,;=:@/?[]\"<>", "http://h/#!$&%27()*+,;=:@/?%5B%5D%22%3C%3E", "", "h",
+          "", "/" },
         { "x+y-z.1://h", "x+y-z.1://h", "", "h", "", "" },
         { "http://%C3%A9/", "http://%C3%A9/", "", "\303\251", "", "/" },
         { "http://h/?a=b c&d=<>", "http://h/?a=b c&d=<>", "", "h", "", "/" },
@@ -95,7 +106,8 @@ static void urls_are_read_and_written_as_go_does(void **state)
         { "http://h//a//b/../c/./", "http://h//a//b/../c/./", "", "h", "", "//a//b/../c/./" },
         { "unix:/run/x.sock", "unix:/run/x.sock", "", "", "", "/run/x.sock" },
         { "http://[::ffff:1.2.3.4]/", "http://[::ffff:1.2.3.4]/", "", "::ffff:1.2.3.4", "", "/" },
-        { "http://[::1]x/", NULL, "parse \"http://[::1]x/\": invalid port \"x\" after host", "", "", "" },
+        { "http://[::1]x/", NULL, "parse \"http://[::1]x/\": invalid port \"x\" after host", "", "",
+          "" },
         { "http://a]b/", "http://a]b/", "", "a]b", "", "/" },
         { "http://a[b/", NULL, "parse \"http://a[b/\": invalid IP-literal", "", "", "" },
     };
@@ -236,8 +248,15 @@ static void paths_are_cleaned(void **state)
 {
     (void)state;
     static const char *const clean[][2] = {
-        { "", "." }, { "/", "/" }, { "a/../..", ".." }, { "/..", "/" }, { "a//b/./c/", "a/b/c" }, { "../a", "../a" },
-        { "a/../../b", "../b" }, { "/a/b/../../..", "/" }, { "./", "." },
+        { "", "." },
+        { "/", "/" },
+        { "a/../..", ".." },
+        { "/..", "/" },
+        { "a//b/./c/", "a/b/c" },
+        { "../a", "../a" },
+        { "a/../../b", "../b" },
+        { "/a/b/../../..", "/" },
+        { "./", "." },
     };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);

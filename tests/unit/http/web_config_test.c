@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/web_config.h"
 
@@ -31,7 +31,8 @@ static void a_whole_file_is_read(void **state)
     notices_init(&notices);
     assert_true(web_config_parse(
         &a,
-        STR("tls_server_config: {cert_file: c.pem, key: KEY, client_auth_type: RequireAndVerifyClientCert,\n"
+        STR("tls_server_config: {cert_file: c.pem, key: KEY, client_auth_type: "
+            "RequireAndVerifyClientCert,\n"
             "  client_ca_file: /ca, cipher_suites: [TLS_AES_128_GCM_SHA256], min_version: TLS13}\n"
             "http_server_config: {http2: false, headers: {X-Frame-Options: deny}}\n"
             "basic_auth_users: {a: '" HASH "'}\nrate_limit: {interval: 100ms, burst: 5}\n"),
@@ -75,12 +76,16 @@ static void objections_are_the_toolkits(void **state)
     refuses("tls_server_config: {cipher_suites: [a]}", "unknown cipher: a");
     refuses("tls_server_config: {curve_preferences: [a]}", "unknown curve: a");
     refuses("tls_server_config: {min_version: TLS9}", "unknown TLS version: TLS9");
-    refuses("http_server_config: {headers: {X-Foo: a}}", "HTTP header \"X-Foo\" can not be configured");
+    refuses("http_server_config: {headers: {X-Foo: a}}",
+            "HTTP header \"X-Foo\" can not be configured");
     refuses("http_server_config: {headers: {X-Frame-Options: a}}",
-            "invalid value for X-Frame-Options. Expected one of: [\"deny\" \"sameorigin\"], but got: \"a\"");
-    refuses("http_server_config: {headers: {X-Content-Type-Options: a}}",
-            "invalid value for X-Content-Type-Options. Expected one of: [\"nosniff\"], but got: \"a\"");
-    refuses("basic_auth_users: {a: b}", "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
+            "invalid value for X-Frame-Options. Expected one of: [\"deny\" \"sameorigin\"], but "
+            "got: \"a\"");
+    refuses(
+        "http_server_config: {headers: {X-Content-Type-Options: a}}",
+        "invalid value for X-Content-Type-Options. Expected one of: [\"nosniff\"], but got: \"a\"");
+    refuses("basic_auth_users: {a: b}",
+            "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
 }
 
 static void the_mesh_needs_both_sides(void **state)
@@ -90,13 +95,15 @@ static void the_mesh_needs_both_sides(void **state)
     struct cluster_tls_config c;
     struct err err = { 0 };
     arena_init(&a, 1 << 20);
-    assert_true(cluster_tls_config_parse(&a, STR("tls_server_config: {cert_file: c, key_file: k}\n"), STR("/m"),
-                                         NULL, &c, &err));
+    assert_true(cluster_tls_config_parse(
+        &a, STR("tls_server_config: {cert_file: c, key_file: k}\n"), STR("/m"), NULL, &c, &err));
     assert_true(str_eq(c.server.cert_file, STR("/m/c")) && c.client.ca_file.n == 0);
-    assert_false(cluster_tls_config_parse(&a, STR("tls_client_config: {}\n"), STR("/m"), NULL, &c, &err));
+    assert_false(
+        cluster_tls_config_parse(&a, STR("tls_client_config: {}\n"), STR("/m"), NULL, &c, &err));
     assert_string_equal(err.text, "missing 'tls_server_config' entry in the TLS configuration");
-    assert_false(cluster_tls_config_parse(&a, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"),
-                                          STR("/m"), NULL, &c, &err));
+    assert_false(cluster_tls_config_parse(
+        &a, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"), STR("/m"), NULL, &c,
+        &err));
     assert_string_equal(err.text, "missing 'tls_client_config' entry in the TLS configuration");
     arena_deinit(&a);
 }
@@ -108,7 +115,9 @@ static void a_client_ca_goes_with_any_policy_that_asks_for_a_certificate(void **
     struct web_config c;
     struct err err = { 0 };
     arena_init(&a, 1 << 20);
-    assert_true(web_config_parse(&a, STR("tls_server_config: {cert: a, key: b, client_ca: c, client_auth_type: RequestClientCert}"),
+    assert_true(web_config_parse(&a,
+                                 STR("tls_server_config: {cert: a, key: b, client_ca: c, "
+                                     "client_auth_type: RequestClientCert}"),
                                  STR("/etc"), NULL, &c, &err));
     assert_int_equal(c.tls.client_auth, WEB_CLIENT_AUTH_REQUEST);
     arena_deinit(&a);

@@ -54,11 +54,13 @@ static inline struct str option(const char *name)
     return words_bytes(scenario_option(name));
 }
 
-static inline bool words_bind(const struct bind_type *type, struct str text, void *object, struct err *err)
+static inline bool words_bind(const struct bind_type *type, struct str text, void *object,
+                              struct err *err)
 {
     struct binding b = { .arena = scenario_arena() };
     struct yaml_doc *doc = &words_kept.docs[words_kept.docs_count++];
-    return yaml_parse(doc, text.n ? text : scenario_more(), err) && bind_document(&b, type, doc->root, object, err);
+    return yaml_parse(doc, text.n ? text : scenario_more(), err) &&
+           bind_document(&b, type, doc->root, object, err);
 }
 
 static inline void words_end(void)

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "inhibit/inhibit.h"
 #include "lib/alloc_count.h"
@@ -30,7 +30,9 @@ static void begin(struct world *w, bool equal)
     w->source[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("s"), .value = STR("1") };
     w->target[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("t"), .value = STR("1") };
     w->equal[0] = STR("cluster");
-    w->rule = (struct inhibit_rule){ STR("r"), { w->source, 1 }, { w->target, 1 }, w->equal, equal ? 1 : 0 };
+    w->rule = (struct inhibit_rule){
+        STR("r"), { w->source, 1 }, { w->target, 1 }, w->equal, equal ? 1 : 0
+    };
     w->in = inhibitor_new(&w->rule, 1, w->alerts);
 }
 
@@ -41,13 +43,18 @@ static void end(struct world *w)
 }
 
 /* name, s, t, cluster: empty texts are absent labels */
-static struct alert_slot *put(struct world *w, const char *name, const char *s, const char *t, const char *cluster,
-                              int64_t end_s, int64_t now)
+static struct alert_slot *put(struct world *w, const char *name, const char *s, const char *t,
+                              const char *cluster, int64_t end_s, int64_t now)
 {
-    struct label l[] = { { STR("alertname"), str_c(name) }, { STR("s"), str_c(s) }, { STR("t"), str_c(t) },
+    struct label l[] = { { STR("alertname"), str_c(name) },
+                         { STR("s"), str_c(s) },
+                         { STR("t"), str_c(t) },
                          { STR("cluster"), str_c(cluster) } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 4), .generator_url = STR_EMPTY, .starts_at = at(0),
-                               .ends_at = at(end_s), .updated_at = at(now) };
+    struct alert_spec spec = { .labels = labels_normalize(l, 4),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = at(0),
+                               .ends_at = at(end_s),
+                               .updated_at = at(now) };
     struct alert_slot *slot;
     alert_store_put(w->alerts, at(now), &spec, &slot);
     inhibitor_put(w->in, slot);
@@ -94,7 +101,8 @@ static void equal_labels_count_missing_as_empty(void **state)
     struct world w;
     begin(&w, true);
     put(&w, "s", "1", "", "a", 900, 0);
-    struct alert_slot *same = put(&w, "t", "", "1", "a", 900, 0), *none = put(&w, "u", "", "1", "", 900, 0);
+    struct alert_slot *same = put(&w, "t", "", "1", "a", 900, 0),
+                      *none = put(&w, "u", "", "1", "", 900, 0);
     assert_true(muted(&w, same, 1));
     assert_false(muted(&w, none, 1));
     put(&w, "s2", "1", "", "", 900, 0);
@@ -107,7 +115,8 @@ static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
     (void)state;
     struct world w;
     begin(&w, false);
-    struct alert_slot *a = put(&w, "a", "1", "1", "", 900, 0), *b = put(&w, "b", "1", "1", "", 900, 0);
+    struct alert_slot *a = put(&w, "a", "1", "1", "", 900, 0),
+                      *b = put(&w, "b", "1", "1", "", 900, 0);
     assert_false(muted(&w, a, 1));
     assert_false(muted(&w, b, 1));
     struct alert_slot *plain = put(&w, "p", "", "1", "", 900, 0);
@@ -124,7 +133,8 @@ static void longest_source_is_indexed_and_hides_others(void **state)
     put(&w, "pure", "1", "", "", 300, 0);
     put(&w, "both", "1", "1", "", 600, 0);
     struct alert_slot *target = put(&w, "tgt", "1", "1", "", 300, 0);
-    assert_false(muted(&w, target, 1)); /* "both" is indexed, and matches both sides as the target does */
+    assert_false(
+        muted(&w, target, 1)); /* "both" is indexed, and matches both sides as the target does */
     end(&w);
 
     begin(&w, false);
@@ -157,7 +167,8 @@ static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(voi
     (void)state;
     struct world w;
     begin(&w, false);
-    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0), *t = put(&w, "t", "", "1", "", 900, 0);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0),
+                      *t = put(&w, "t", "", "1", "", 900, 0);
     uint32_t cursor = 0;
     alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &cursor, 100);
     assert_false(s->listed);
@@ -188,7 +199,8 @@ static void new_rules_forget_what_the_old_ones_remembered(void **state)
     (void)state;
     struct world w;
     begin(&w, false);
-    struct alert_slot *s = put(&w, "s", "1", "", "", 900, 0), *t = put(&w, "t", "", "1", "", 900, 0),
+    struct alert_slot *s = put(&w, "s", "1", "", "", 900, 0),
+                      *t = put(&w, "t", "", "1", "", 900, 0),
                       *other = put(&w, "o", "", "", "", 900, 0);
     assert_true(muted(&w, t, 1));
     assert_false(muted(&w, other, 1));
@@ -210,7 +222,9 @@ static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
     for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
         struct world w;
         struct label l = { STR("t"), STR("1") };
-        const struct alert_spec spec = { .labels = { &l, 1 }, .starts_at = { at(100).s, later_ns }, .ends_at = at(900),
+        const struct alert_spec spec = { .labels = { &l, 1 },
+                                         .starts_at = { at(100).s, later_ns },
+                                         .ends_at = at(900),
                                          .updated_at = at(200) };
         begin(&w, false);
         put(&w, "s", "1", "", "", 100, 1);
@@ -224,7 +238,9 @@ static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
     }
 }
 
-static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(void **state)
+static void
+of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -232,12 +248,17 @@ static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule
     begin(&w, true);
     inhibitor_free(w.in);
     const struct inhibit_rule rules[] = {
-        { STR("never"), { w.target, 1 }, { w.source, 1 }, (struct str[]){ STR("cluster"), STR("alertname") }, 2 },
+        { STR("never"),
+          { w.target, 1 },
+          { w.source, 1 },
+          (struct str[]){ STR("cluster"), STR("alertname") },
+          2 },
         w.rule,
         { STR("anywhere"), { w.source, 1 }, { w.target, 1 }, NULL, 0 }
     };
     w.in = inhibitor_new(rules, 3, w.alerts);
-    struct alert_slot *here = put(&w, "t", "", "1", "a", 900, 0), *there = put(&w, "t", "", "1", "b", 900, 0);
+    struct alert_slot *here = put(&w, "t", "", "1", "a", 900, 0),
+                      *there = put(&w, "t", "", "1", "b", 900, 0);
     assert_null(inhibitor_rule(w.in, at(1), here));
     put(&w, "first", "1", "", "a", 500, 0);
     struct alert_slot *second = put(&w, "second", "1", "", "a", 500, 0);
@@ -255,7 +276,8 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     (void)state;
     struct world w;
     begin(&w, false);
-    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0), *taken = put(&w, "taken", "1", "", "", 900, 0);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0),
+                      *taken = put(&w, "taken", "1", "", "", 900, 0);
     struct alert_slot *left = put(&w, "left", "1", "", "", 900, 0);
     put(&w, "collected", "", "1", "", 5, 0);
     put(&w, "unconcerned", "", "", "", 5, 0);
@@ -302,7 +324,9 @@ static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
     struct world w;
     begin(&w, false);
     inhibitor_free(w.in);
-    const struct inhibit_rule rules[] = { { STR("reverse"), { w.target, 1 }, { w.source, 1 }, NULL, 0 }, w.rule, w.rule };
+    const struct inhibit_rule rules[] = {
+        { STR("reverse"), { w.target, 1 }, { w.source, 1 }, NULL, 0 }, w.rule, w.rule
+    };
     w.in = inhibitor_new(rules, ARRAY_LEN(rules), w.alerts);
     struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0);
     const fingerprint fp = s->fp;
@@ -327,7 +351,8 @@ int main(void)
         cmocka_unit_test(held_source_counts_as_firing),
         cmocka_unit_test(new_rules_forget_what_the_old_ones_remembered),
         cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
-        cmocka_unit_test(of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
+        cmocka_unit_test(
+            of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
         cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
         cmocka_unit_test(alerts_that_no_rule_concerns_cost_no_memory_under_any_rules),
         cmocka_unit_test(a_source_of_several_rules_is_let_go_by_all_of_them),

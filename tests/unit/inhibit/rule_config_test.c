@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "inhibit/inhibit.h"
 #include "inhibit/rule_config.h"
@@ -36,12 +36,15 @@ static void a_side_is_all_of_its_three_forms(void **state)
     (void)state;
     struct loaded l;
     struct buf sides = { 0 };
-    assert_true(load(&l, "{name: it, source_match: {c: x}, source_match_re: {b: x}, source_matchers: [a!=x], "
-                         "target_match: {d: x}, target_match_re: {e: x}, target_matchers: [f!~x], equal: [g, h]}"));
+    assert_true(load(
+        &l,
+        "{name: it, source_match: {c: x}, source_match_re: {b: x}, source_matchers: [a!=x], "
+        "target_match: {d: x}, target_match_re: {e: x}, target_matchers: [f!~x], equal: [g, h]}"));
     const struct inhibit_rule r = inhibit_rule_of(&l.rule);
     matchers_write(&sides, &r.source);
     matchers_write(&sides, &r.target);
-    assert_string_equal(sides.p, "{a!=\"x\",b=~\"^(?:x)$\",c=\"x\"}{d=\"x\",e=~\"^(?:x)$\",f!~\"x\"}");
+    assert_string_equal(sides.p,
+                        "{a!=\"x\",b=~\"^(?:x)$\",c=\"x\"}{d=\"x\",e=~\"^(?:x)$\",f!~\"x\"}");
     assert_true(str_eq(r.name, STR("it")) && r.equal_count == 2 && str_eq(r.equal[1], STR("h")));
     buf_deinit(&sides);
     unload(&l);

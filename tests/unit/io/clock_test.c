@@ -46,32 +46,36 @@ static void follow(const struct step *steps, size_t n)
         assert_int_equal(clock_off_ms(), s->agreed - s->wall);
     }
 }
-#define FOLLOW(...) follow((const struct step[]){ __VA_ARGS__ }, ARRAY_LEN(((const struct step[]){ __VA_ARGS__ })))
+#define FOLLOW(...)                                                                                \
+    follow((const struct step[]){ __VA_ARGS__ }, ARRAY_LEN(((const struct step[]){ __VA_ARGS__ })))
 
 static void alone_the_machine_is_right(void **state)
 {
     (void)state;
-    FOLLOW({ 0, UNTOLD, 0, 0 }, { 60000, UNTOLD, 60000, 60000 }, { -60000, NOBODY, -60000, -60000 });
+    FOLLOW({ 0, UNTOLD, 0, 0 }, { 60000, UNTOLD, 60000, 60000 },
+           { -60000, NOBODY, -60000, -60000 });
 }
 
-static void alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have(void **state)
+static void alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have(
+    void **state)
 {
     (void)state;
-    FOLLOW({ 0, 60000, 0, 60000 }, { 0, 4999, 0, 0 }, { 0, 5000, 0, 5000 }, { 0, -5000, 0, -5000 }, { 0, -4999, 0, 0 },
-           { 0, -600000, 0, -600000 }, { 0, NOBODY, 0, 0 });
+    FOLLOW({ 0, 60000, 0, 60000 }, { 0, 4999, 0, 0 }, { 0, 5000, 0, 5000 }, { 0, -5000, 0, -5000 },
+           { 0, -4999, 0, 0 }, { 0, -600000, 0, -600000 }, { 0, NOBODY, 0, 0 });
 }
 
 static void a_jump_from_the_time_of_most_is_undone_at_once(void **state)
 {
     (void)state;
-    FOLLOW({ 300, -200, 300, 300 }, { 5299, UNTOLD, 5299, -200 }, { 5300, UNTOLD, 300, 300 }, { -60000, 100, 300, 300 },
-           { 310, UNTOLD, 310, 310 });
+    FOLLOW({ 300, -200, 300, 300 }, { 5299, UNTOLD, 5299, -200 }, { 5300, UNTOLD, 300, 300 },
+           { -60000, 100, 300, 300 }, { 310, UNTOLD, 310, 310 });
 }
 
 static void a_jump_stands_when_most_have_jumped_or_nobody_says_otherwise(void **state)
 {
     (void)state;
-    FOLLOW({ 0, 0, 0, 0 }, { 60000, UNTOLD, 0, 0 }, { 60000, 60100, 60000, 60000 }, { 0, UNTOLD, 60000, 60000 }, { 0, NOBODY, 0, 0 });
+    FOLLOW({ 0, 0, 0, 0 }, { 60000, UNTOLD, 0, 0 }, { 60000, 60100, 60000, 60000 },
+           { 0, UNTOLD, 60000, 60000 }, { 0, NOBODY, 0, 0 });
     FOLLOW({ 0, 0, 0, 0 }, { 60000, -30000, 60000, -30000 }, { 60000, 0, 60000, 0 });
 }
 
@@ -80,7 +84,8 @@ static void no_time_is_taken_that_is_minutes_ahead_of_the_machine(void **state)
 {
     (void)state;
     FOLLOW({ 3600000, 3600000, 3600000, 3600000 }, { 0, UNTOLD, 0, 0 }, { 0, 3600000, 0, 0 });
-    FOLLOW({ 0, 0, 0, 0 }, { -150000, 0, 0, 0 }, { -150001, 0, -150001, -150001 }, { 3600000, 0, 0, 0 });
+    FOLLOW({ 0, 0, 0, 0 }, { -150000, 0, 0, 0 }, { -150001, 0, -150001, -150001 },
+           { 3600000, 0, 0, 0 });
     FOLLOW({ 0, 150000, 0, 150000 }, { 0, 150001, 0, 0 });
 }
 
@@ -88,7 +93,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(alone_the_machine_is_right),
-        cmocka_unit_test(alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have),
+        cmocka_unit_test(
+            alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have),
         cmocka_unit_test(a_jump_from_the_time_of_most_is_undone_at_once),
         cmocka_unit_test(a_jump_stands_when_most_have_jumped_or_nobody_says_otherwise),
         cmocka_unit_test(no_time_is_taken_that_is_minutes_ahead_of_the_machine),

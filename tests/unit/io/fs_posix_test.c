@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/fs_posix.h"
 
@@ -174,8 +174,8 @@ static void a_lock_that_another_process_holds_is_a_conflict(void **state)
     pid_t child = fork();
     if (child == 0) {
         struct fs_file *g;
-        bool refused = fs->open(fs, str_c(path("lock")), FS_READ | FS_WRITE, &g, &err) && !fs->lock(fs, g, &err) &&
-                       err.code == ERR_CONFLICT;
+        bool refused = fs->open(fs, str_c(path("lock")), FS_READ | FS_WRITE, &g, &err) &&
+                       !fs->lock(fs, g, &err) && err.code == ERR_CONFLICT;
         _exit(refused ? 0 : 1);
     }
     int status;

@@ -47,7 +47,8 @@ static void work(void *arg)
         grpc_call_finish(c, here ? GRPC_OK : GRPC_CANCELLED, STR_EMPTY);
     } else if (str_eq(c->method, STR("/t/Long"))) {
         static const char piece[LONG];
-        grpc_call_finish(c, grpc_call_send(c, str_of(piece, LONG)) ? GRPC_OK : GRPC_CANCELLED, STR_EMPTY);
+        grpc_call_finish(c, grpc_call_send(c, str_of(piece, LONG)) ? GRPC_OK : GRPC_CANCELLED,
+                         STR_EMPTY);
     } else if (str_eq(c->method, STR("/t/Hang"))) {
         while (grpc_call_send(c, STR("x")))
             ;
@@ -77,7 +78,9 @@ struct world {
 static int begin(void **state)
 {
     struct world *w = MEM_NEW(struct world);
-    struct grpc_server_options o = { .address = STR("127.0.0.1:0"), .handle = handle, .held_bytes_max = *state ? *(size_t *)*state : 0 };
+    struct grpc_server_options o = { .address = STR("127.0.0.1:0"),
+                                     .handle = handle,
+                                     .held_bytes_max = *state ? *(size_t *)*state : 0 };
     struct err err;
     w->server = grpc_server_start(&o, &err);
     assert_non_null(w->server);
@@ -105,7 +108,10 @@ static int end(void **state)
 
 static struct grpc_ask ask(struct world *w, const char *method, struct str message)
 {
-    struct grpc_ask q = { .target = buf_view(&w->target), .method = str_c(method), .message = message, .timeout_ms = 20000 };
+    struct grpc_ask q = { .target = buf_view(&w->target),
+                          .method = str_c(method),
+                          .message = message,
+                          .timeout_ms = 20000 };
     assert_true(grpc_ask_all(w->client, &q, 1, NULL));
     return q;
 }
@@ -119,7 +125,8 @@ static void answers_come_back(void **state)
     assert_false(grpc_next(&rest, &m));
     buf_deinit(&q.messages);
     q = ask(*state, "/grpc.health.v1.Health/Check", STR_EMPTY);
-    if (!q.ok) fail_msg("%d %s", q.status, q.err.text);
+    if (!q.ok)
+        fail_msg("%d %s", q.status, q.err.text);
     buf_deinit(&q.messages);
 }
 
@@ -128,7 +135,8 @@ static void long_answers_are_whole(void **state)
     struct grpc_ask q = ask(*state, "/t/Many", STR_EMPTY);
     struct str rest = buf_view(&q.messages), m;
     size_t n = 0;
-    if (!q.ok) fail_msg("%d %s %zu", q.status, q.err.text, q.messages.n);
+    if (!q.ok)
+        fail_msg("%d %s %zu", q.status, q.err.text, q.messages.n);
     while (grpc_next(&rest, &m)) {
         assert_int_equal(m.n, LONG);
         n++;
@@ -150,7 +158,9 @@ static void failures_have_a_status(void **state)
     assert_false(q.ok);
     assert_int_equal(q.err.code, ERR_UNAVAILABLE);
     buf_deinit(&q.messages);
-    q = (struct grpc_ask){ .target = buf_view(&w->target), .method = STR("/t/Hang"), .timeout_ms = 50 };
+    q = (struct grpc_ask){ .target = buf_view(&w->target),
+                           .method = STR("/t/Hang"),
+                           .timeout_ms = 50 };
     assert_true(grpc_ask_all(w->client, &q, 1, NULL));
     assert_false(q.ok);
     assert_string_equal(q.err.text, "context deadline exceeded");
@@ -166,8 +176,13 @@ static void silence_ends_a_call_and_a_long_answer_is_none(void **state)
     assert_true(bind(fd, (struct sockaddr *)&sa, sizeof sa) == 0 && listen(fd, 1) == 0 &&
                 getsockname(fd, (struct sockaddr *)&sa, &(socklen_t){ sizeof sa }) == 0);
     buf_printf(&mute, "127.0.0.1:%u", (unsigned)ntohs(sa.sin_port));
-    struct grpc_ask q[] = { { .target = buf_view(&mute), .method = STR("/t/Echo"), .silence_ms = 50 },
-                            { .target = buf_view(&w->target), .method = STR("/t/Hang"), .silence_ms = 2000, .timeout_ms = 2500 } };
+    struct grpc_ask q[] = {
+        { .target = buf_view(&mute), .method = STR("/t/Echo"), .silence_ms = 50 },
+        { .target = buf_view(&w->target),
+          .method = STR("/t/Hang"),
+          .silence_ms = 2000,
+          .timeout_ms = 2500 }
+    };
     const mono_ms began = clock_mono();
     assert_true(grpc_ask_all(w->client, q, 2, NULL));
     assert_false(mono_before(clock_mono(), mono_add(began, 2400)));
@@ -184,7 +199,9 @@ static void who_waits_can_be_stopped(void **state)
     struct world *w = *state;
     struct grpc_ask q = { .target = buf_view(&w->target), .method = STR("/t/Hang") };
     _Atomic bool stop = true;
-    assert_false(grpc_ask_all(w->client, &q, 1, &stop)); /* and the handler hears that its client has gone: end() waits for it */
+    assert_false(grpc_ask_all(
+        w->client, &q, 1,
+        &stop)); /* and the handler hears that its client has gone: end() waits for it */
     buf_deinit(&q.messages);
 }
 
@@ -210,7 +227,8 @@ static void who_says_nothing_gives_way(void **state)
         close(fds[i]);
 }
 
-static void add_frame(struct buf *b, uint8_t type, uint8_t flags, uint32_t stream, struct str payload)
+static void add_frame(struct buf *b, uint8_t type, uint8_t flags, uint32_t stream,
+                      struct str payload)
 {
     buf_be32(b, u32_from_size(payload.n) << 8 | type);
     buf_byte(b, (char)flags);
@@ -219,7 +237,8 @@ static void add_frame(struct buf *b, uint8_t type, uint8_t flags, uint32_t strea
 }
 
 /* A client that gives no window for answers makes calls with these bytes, until the server closes the connection. */
-static void be_closed(struct world *w, const char *method, uint32_t calls, struct str request, bool whole)
+static void be_closed(struct world *w, const char *method, uint32_t calls, struct str request,
+                      bool whole)
 {
     enum { DATA = 0, HEADERS = 1, SETTINGS = 4, END_STREAM = 1, END_HEADERS = 4 };
     struct sockaddr_storage sa;
@@ -233,7 +252,9 @@ static void be_closed(struct world *w, const char *method, uint32_t calls, struc
     buf_c(&b, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     add_frame(&b, SETTINGS, 0, 0, STR("\0\4\0\0\0\0"));
     for (uint32_t stream = 1; stream < 2 * calls; stream += 2) {
-        add_frame(&b, HEADERS, END_HEADERS, stream, str_of(head, (size_t)snprintf(head, sizeof head, "\x83\x86\1\1x\4\7/t/%s", method)));
+        add_frame(
+            &b, HEADERS, END_HEADERS, stream,
+            str_of(head, (size_t)snprintf(head, sizeof head, "\x83\x86\1\1x\4\7/t/%s", method)));
         add_frame(&b, DATA, whole ? END_STREAM : 0, stream, request);
     }
     (void)send(fd, b.p, b.n, MSG_NOSIGNAL);
@@ -255,18 +276,23 @@ static void who_makes_the_server_hold_most_is_closed(void **state)
 
 static void an_answer_that_is_not_taken_holds_no_handler(void **state)
 {
-    be_closed(*state, "Many", 1, STR("\0\0\0\0\0"), true); /* by what piles up once the handler goes on */
+    be_closed(*state, "Many", 1, STR("\0\0\0\0\0"),
+              true); /* by what piles up once the handler goes on */
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(answers_come_back, begin, end), cmocka_unit_test_setup_teardown(long_answers_are_whole, begin, end),
-        cmocka_unit_test_setup_teardown(failures_have_a_status, begin, end), cmocka_unit_test_setup_teardown(who_waits_can_be_stopped, begin, end),
+        cmocka_unit_test_setup_teardown(answers_come_back, begin, end),
+        cmocka_unit_test_setup_teardown(long_answers_are_whole, begin, end),
+        cmocka_unit_test_setup_teardown(failures_have_a_status, begin, end),
+        cmocka_unit_test_setup_teardown(who_waits_can_be_stopped, begin, end),
         cmocka_unit_test_setup_teardown(who_says_nothing_gives_way, begin, end),
         cmocka_unit_test_setup_teardown(silence_ends_a_call_and_a_long_answer_is_none, begin, end),
-        cmocka_unit_test_prestate_setup_teardown(who_makes_the_server_hold_most_is_closed, begin, end, &(size_t){ 2 << 20 }),
-        cmocka_unit_test_prestate_setup_teardown(an_answer_that_is_not_taken_holds_no_handler, begin, end, &(size_t){ 16 << 20 }),
+        cmocka_unit_test_prestate_setup_teardown(who_makes_the_server_hold_most_is_closed, begin,
+                                                 end, &(size_t){ 2 << 20 }),
+        cmocka_unit_test_prestate_setup_teardown(an_answer_that_is_not_taken_holds_no_handler,
+                                                 begin, end, &(size_t){ 16 << 20 }),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,15 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
+#include "io/fs_posix.h"
 #include "io/http_client.h"
 #include "io/http_server.h"
 #include "io/thread.h"
 #include "io/tls.h"
-#include "io/fs_posix.h"
 #include "unit/io/cert_fixture.h"
 #include "unit/io/net_fixture.h"
 
@@ -38,7 +38,8 @@ static void remember(struct peer *p, const struct http_request *req)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < req->headers_count; i++)
-        buf_printf(&b, "%.*s: %.*s\n", STR_ARG(req->headers[i].name), STR_ARG(req->headers[i].value));
+        buf_printf(&b, "%.*s: %.*s\n", STR_ARG(req->headers[i].name),
+                   STR_ARG(req->headers[i].value));
     snprintf(p->last.method, sizeof p->last.method, "%.*s", STR_ARG(req->method));
     snprintf(p->last.path, sizeof p->last.path, "%.*s", STR_ARG(req->target));
     snprintf(p->last.headers, sizeof p->last.headers, "%.*s", STR_ARG(buf_view(&b)));
@@ -51,11 +52,14 @@ static void give_token(struct peer *p, struct http_exchange *x)
 {
     bool basic = http_request_has_header(&x->request, STR("Authorization"));
     if (p->only_params == basic) {
-        http_response_text(&x->response, 401, STR("application/json"), STR("{\"error\":\"invalid_client\"}"));
+        http_response_text(&x->response, 401, STR("application/json"),
+                           STR("{\"error\":\"invalid_client\"}"));
         return;
     }
     char text[128];
-    snprintf(text, sizeof text, "{\"access_token\":\"tok%u\",\"token_type\":\"bearer\",\"expires_in\":3600}", ++p->tokens);
+    snprintf(text, sizeof text,
+             "{\"access_token\":\"tok%u\",\"token_type\":\"bearer\",\"expires_in\":3600}",
+             ++p->tokens);
     http_response_text(&x->response, 200, STR("application/json"), str_c(text));
 }
 
@@ -72,7 +76,8 @@ static void play(void *arg, struct http_exchange *x)
         give_token(p, x);
     else if (str_starts(path, STR("/move"))) {
         x->response.status = p->status;
-        http_response_header(&x->response, STR("Location"), arena_str(x->request.arena, str_c(p->location)));
+        http_response_header(&x->response, STR("Location"),
+                             arena_str(x->request.arena, str_c(p->location)));
     } else if (str_eq(path, STR("/big"))) {
         http_response_text(&x->response, 200, STR("text/plain"), STR(""));
         buf_fill(&x->response.body, 'x', 200000);
@@ -94,7 +99,10 @@ static struct tls_server *peer_tls(void *arg)
 static void peer_listen(struct peer *p, struct str address, struct tls_server *tls)
 {
     struct http_listener listener = { .address = address, .fd = -1 };
-    struct http_server_config c = { .listeners = &listener, .listeners_count = 1, .handle = play, .arg = p,
+    struct http_server_config c = { .listeners = &listener,
+                                    .listeners_count = 1,
+                                    .handle = play,
+                                    .arg = p,
                                     .limits.connections_max = 200 };
     struct err err;
     memset(p, 0, sizeof *p);
@@ -165,7 +173,8 @@ static void on_done(void *arg, const struct http_result *r)
 
 static void client_start(struct fixture *f, unsigned connections_max)
 {
-    const struct http_client_options o = { .connections_max = connections_max, .user_agent = STR("Test/1") };
+    const struct http_client_options o = { .connections_max = connections_max,
+                                           .user_agent = STR("Test/1") };
     memset(f, 0, sizeof *f);
     f->loop = loop_new("client");
     f->client = http_client_new(f->loop, &o);
@@ -246,7 +255,8 @@ static void a_get_brings_status_headers_and_body(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
+    struct asked a = { .call = { .method = STR("GET"),
+                                 .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
     ask(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_true(a.arrived);
@@ -265,8 +275,12 @@ static void a_post_carries_its_body_and_nothing_that_was_not_asked_for(void **st
     (void)state;
     struct fixture f;
     start(&f);
-    const struct http_header h[] = { { STR("Content-Type"), STR("application/json") }, { STR("X-Empty"), STR("") } };
-    struct asked a = { .call = { .method = STR("POST"), .url = url_of(&f, "/"), .body = STR("{\"a\":1}"), .headers = h,
+    const struct http_header h[] = { { STR("Content-Type"), STR("application/json") },
+                                     { STR("X-Empty"), STR("") } };
+    struct asked a = { .call = { .method = STR("POST"),
+                                 .url = url_of(&f, "/"),
+                                 .body = STR("{\"a\":1}"),
+                                 .headers = h,
                                  .headers_count = 2 } };
     ask(&f, &a);
     assert_int_equal(a.status, 200);
@@ -300,12 +314,14 @@ static void failures_read_as_gos(void **state)
     close(listen_any(&port));
     char url[64], want[256];
     snprintf(url, sizeof url, "http://127.0.0.1:%u/x", (unsigned)port);
-    snprintf(want, sizeof want, "Post \"%s\": dial tcp 127.0.0.1:%u: connect: connection refused", url, (unsigned)port);
+    snprintf(want, sizeof want, "Post \"%s\": dial tcp 127.0.0.1:%u: connect: connection refused",
+             url, (unsigned)port);
     struct asked a = { .call = { .method = STR("POST"), .url = str_c(url) } };
     ask(&f, &a);
     assert_false(a.arrived);
     assert_string_equal(a.err.text, want);
-    struct asked secret = { .call = { .method = STR("POST"), .url = str_c(url), .secret_url = true } };
+    struct asked secret = { .call = {
+                                .method = STR("POST"), .url = str_c(url), .secret_url = true } };
     ask(&f, &secret);
     assert_memory_equal(secret.err.text, "Post \"<redacted>\": dial tcp", 26);
     static const struct {
@@ -315,7 +331,8 @@ static void failures_read_as_gos(void **state)
         { STR_INIT("ftp://h/x"), "Get \"ftp://h/x\": unsupported protocol scheme \"ftp\"" },
         { STR_INIT("http:///x"), "Get \"http:///x\": http: no Host in request URL" },
         { STR_INIT("::"), "parse \"::\": missing protocol scheme" },
-        { STR_INIT("http://nope.invalid/"), "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid: no such host" },
+        { STR_INIT("http://nope.invalid/"),
+          "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid: no such host" },
         { STR_INIT("http://u:pw@127.0.0.1:1/"),
           "Get \"http://u:***@127.0.0.1:1/\": dial tcp 127.0.0.1:1: connect: connection refused" },
     };
@@ -324,10 +341,13 @@ static void failures_read_as_gos(void **state)
         ask(&f, &c);
         assert_string_equal(c.err.text, cases[i].want);
     }
-    struct asked bad = { .call = { .method = STR("GET"), .url = STR("http://h/"),
-                                   .headers = &(struct http_header){ STR("X"), STR("a\r\nB: c") }, .headers_count = 1 } };
+    struct asked bad = { .call = { .method = STR("GET"),
+                                   .url = STR("http://h/"),
+                                   .headers = &(struct http_header){ STR("X"), STR("a\r\nB: c") },
+                                   .headers_count = 1 } };
     ask(&f, &bad);
-    assert_string_equal(bad.err.text, "Get \"http://h/\": net/http: invalid header field value for \"X\"");
+    assert_string_equal(bad.err.text,
+                        "Get \"http://h/\": net/http: invalid header field value for \"X\"");
     client_stop(&f);
 }
 
@@ -336,7 +356,8 @@ static void a_call_ends_with_its_timeout(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 } };
+    struct asked a = { .call = {
+                           .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 } };
     ask(&f, &a);
     assert_false(a.arrived);
     assert_true(a.timed_out);
@@ -383,18 +404,24 @@ static void long_bodies_are_cut_or_refused(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10 } };
+    struct asked a = {
+        .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10 }
+    };
     ask(&f, &a);
     assert_true(a.arrived);
     assert_true(a.body_cut);
     assert_string_equal(a.body, "xxxxxxxxxx");
     assert_int_equal(a.err.code, ERR_NONE);
-    struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10,
+    struct asked b = { .call = { .method = STR("GET"),
+                                 .url = url_of(&f, "/big"),
+                                 .response_bytes_max = 10,
                                  .fail_if_cut = true } };
     ask(&f, &b);
     assert_int_equal(b.err.code, ERR_LIMIT);
     struct buf into = { 0 };
-    struct asked c = { .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 1000000,
+    struct asked c = { .call = { .method = STR("GET"),
+                                 .url = url_of(&f, "/big"),
+                                 .response_bytes_max = 1000000,
                                  .body_into = &into } };
     ask(&f, &c);
     assert_int_equal(into.n, 200000);
@@ -424,17 +451,25 @@ static void a_body_can_be_streamed_and_stopped(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct streamed all = { .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece } };
+    struct streamed all = {
+        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece }
+    };
     ask(&f, &all.asked);
     assert_int_equal(all.bytes, 200000);
     assert_true(all.asked.arrived);
-    struct streamed some = { .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
-                             .stop_at = 100 };
+    struct streamed some = {
+        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
+        .stop_at = 100
+    };
     ask(&f, &some.asked);
     assert_int_equal(some.asked.err.code, ERR_CANCELLED);
     assert_true(some.bytes < 200000);
-    struct streamed gone = { .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
-                             .stop_at = 100, .cancel = true, .f = &f };
+    struct streamed gone = {
+        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
+        .stop_at = 100,
+        .cancel = true,
+        .f = &f
+    };
     send_call(&f, &gone.asked);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (gone.bytes == 0) {
@@ -456,7 +491,9 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     start(&f);
     snprintf(f.peer.location, sizeof f.peer.location, "/to?a=b");
     f.peer.status = 302;
-    struct asked a = { .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") } };
+    struct asked a = {
+        .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
+    };
     ask(&f, &a);
     assert_int_equal(a.status, 200);
     assert_string_equal(f.peer.last.method, "GET");
@@ -465,13 +502,16 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     assert_has(f.peer.last.headers, "Referer: http://127.0.0.1:");
     assert_has(a.url, "/to?a=b");
     f.peer.status = 307;
-    struct asked b = { .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") } };
+    struct asked b = {
+        .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
+    };
     ask(&f, &b);
     assert_string_equal(f.peer.last.method, "POST");
     assert_string_equal(f.peer.last.body, "data");
     struct http_client_config stay = defaults();
     stay.follow_redirects = false;
-    struct asked c = { .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay } };
+    struct asked c = { .call = {
+                           .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay } };
     ask(&f, &c);
     assert_int_equal(c.status, 307);
     snprintf(f.peer.location, sizeof f.peer.location, "/move");
@@ -489,7 +529,9 @@ static void credentials_stay_with_their_host(void **state)
     struct http_client_config c = defaults();
     c.basic_auth = &(struct http_basic_auth){ .username = STR("u"), .password = STR("p") };
     struct http_header_config extra[] = {
-        { .name = STR("x-key"), .values = { &(struct str){ "open", 4 }, 1 }, .secrets = { &(struct str){ "hidden", 6 }, 1 } },
+        { .name = STR("x-key"),
+          .values = { &(struct str){ "open", 4 }, 1 },
+          .secrets = { &(struct str){ "hidden", 6 }, 1 } },
         { .name = STR("Cookie"), .values = { &(struct str){ "a=hidden", 8 }, 1 } },
     };
     c.http_headers = extra;
@@ -542,7 +584,10 @@ static void credentials_come_from_the_configuration_or_from_files_read_each_time
     ask(&f, &b);
     assert_has(f.peer.last.headers, "Authorization: Token two\n");
     const struct http_header own = { STR("Authorization"), STR("Mine") };
-    struct asked own_header = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c, .headers = &own,
+    struct asked own_header = { .call = { .method = STR("GET"),
+                                          .url = url_of(&f, "/"),
+                                          .config = &c,
+                                          .headers = &own,
                                           .headers_count = 1 } };
     ask(&f, &own_header);
     assert_has(f.peer.last.headers, "Authorization: Mine\n");
@@ -552,12 +597,14 @@ static void credentials_come_from_the_configuration_or_from_files_read_each_time
     ask(&f, &d);
     char want[256];
     snprintf(want, sizeof want,
-             "Get \"http://h/\": unable to read authorization credentials: unable to read file %s: open %s: no such file "
+             "Get \"http://h/\": unable to read authorization credentials: unable to read file %s: "
+             "open %s: no such file "
              "or directory",
              path, path);
     assert_string_equal(d.err.text, want);
     char url[128];
-    snprintf(url, sizeof url, "http://us%%40er:pw@127.0.0.1:%u/", (unsigned)http_server_port(f.peer.server, 0));
+    snprintf(url, sizeof url, "http://us%%40er:pw@127.0.0.1:%u/",
+             (unsigned)http_server_port(f.peer.server, 0));
     struct asked e = { .call = { .method = STR("GET"), .url = str_c(url) } };
     ask(&f, &e);
     assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
@@ -574,13 +621,17 @@ static void an_oauth_token_is_fetched_once_and_shared(void **state)
     struct fixture f;
     start(&f);
     struct http_client_config c = defaults();
-    struct http_oauth2_config o = { .client_id = STR("id"), .client_secret = STR("s&cret"), .token_url = url_of(&f, "/token"),
-                                    .scopes = { (struct str[]){ STR_INIT("a"), STR_INIT("b") }, 2 } };
+    struct http_oauth2_config o = { .client_id = STR("id"),
+                                    .client_secret = STR("s&cret"),
+                                    .token_url = url_of(&f, "/token"),
+                                    .scopes = { (struct str[]){ STR_INIT("a"), STR_INIT("b") },
+                                                2 } };
     c.oauth2 = &o;
     struct asked a[3];
     memset(a, 0, sizeof a);
     for (size_t i = 0; i < 3; i++) {
-        a[i].call = (struct http_call){ .method = STR("GET"), .url = url_of(&f, "/"), .config = &c };
+        a[i].call =
+            (struct http_call){ .method = STR("GET"), .url = url_of(&f, "/"), .config = &c };
         send_call(&f, &a[i]);
     }
     for (size_t i = 0; i < 3; i++) {
@@ -606,7 +657,8 @@ static void a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_to
     struct fixture f;
     start(&f);
     struct http_client_config c = defaults();
-    struct http_oauth2_config o = { .client_id = STR("id"), .client_secret = STR("s&cret"),
+    struct http_oauth2_config o = { .client_id = STR("id"),
+                                    .client_secret = STR("s&cret"),
                                     .token_url = url_of(&f, "/token") };
     c.oauth2 = &o;
     f.peer.only_params = true;
@@ -618,8 +670,10 @@ static void a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_to
     f.peer.status = 403;
     struct asked b = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     ask(&f, &b);
-    assert_string_equal(b.err.text, "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
-    assert_string_equal(f.peer.last.body, "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
+    assert_string_equal(b.err.text,
+                        "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
+    assert_string_equal(f.peer.last.body,
+                        "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
     o.client_secret = STR_EMPTY;
     struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     ask(&f, &d);
@@ -685,7 +739,9 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     c.proxy.proxy_connect_header = (struct str_lists){ &entry, 1 };
     snprintf(proxy, sizeof proxy, "http://u:p@127.0.0.1:%u", (unsigned)p.port);
     c.proxy.proxy_url = str_c(proxy);
-    struct asked a = { .call = { .method = STR("GET"), .url = STR("http://nope.invalid/path"), .config = &c } };
+    struct asked a = {
+        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/path"), .config = &c }
+    };
     ask(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_string_equal(a.body, "hi");
@@ -696,7 +752,9 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
 
     raw_start(&p, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
     snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)p.port);
-    struct asked b = { .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c } };
+    struct asked b = {
+        .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c }
+    };
     ask(&f, &b);
     assert_string_equal(b.err.text, "Get \"https://nope.invalid/\": Forbidden");
     assert_has(p.got.p, "CONNECT nope.invalid:443 HTTP/1.1\r\n");
@@ -707,11 +765,14 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     uint16_t port;
     close(listen_any(&port));
     snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)port);
-    struct asked d = { .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c } };
+    struct asked d = {
+        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
+    };
     ask(&f, &d);
     char want[256];
     snprintf(want, sizeof want,
-             "Get \"http://nope.invalid/\": proxyconnect tcp: dial tcp 127.0.0.1:%u: connect: connection refused",
+             "Get \"http://nope.invalid/\": proxyconnect tcp: dial tcp 127.0.0.1:%u: connect: "
+             "connection refused",
              (unsigned)port);
     assert_string_equal(d.err.text, want);
     client_stop(&f);
@@ -728,14 +789,19 @@ static void the_environment_counts_only_when_asked_for(void **state)
     ask(&f, &a);
     assert_int_equal(a.status, 200);
     http_client_free(f.client);
-    static const char *const env[] = { "HTTP_PROXY=http://127.0.0.1:1", "NO_PROXY=.skip.invalid", NULL };
+    static const char *const env[] = { "HTTP_PROXY=http://127.0.0.1:1", "NO_PROXY=.skip.invalid",
+                                       NULL };
     f.client = http_client_new(f.loop, &(struct http_client_options){ .environ = env });
     struct http_client_config c = defaults();
     c.proxy.proxy_from_environment = true;
-    struct asked b = { .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c } };
+    struct asked b = {
+        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
+    };
     ask(&f, &b);
     assert_has(b.err.text, "proxyconnect tcp: dial tcp 127.0.0.1:1");
-    struct asked d = { .call = { .method = STR("GET"), .url = STR("http://a.skip.invalid/"), .config = &c } };
+    struct asked d = {
+        .call = { .method = STR("GET"), .url = STR("http://a.skip.invalid/"), .config = &c }
+    };
     ask(&f, &d);
     assert_has(d.err.text, "lookup a.skip.invalid: no such host");
     unsetenv("http_proxy");
@@ -794,8 +860,10 @@ static void certs_free(struct certs *c)
 
 static void tls_start(struct fixture *f, const struct certs *c, enum tls_client_auth auth)
 {
-    const struct tls_server_spec spec = { .cert = cert_pem(&c->server), .key = key_pem(&c->server),
-                                          .client_ca = auth ? cert_pem(&c->ca) : STR_EMPTY, .client_auth = auth };
+    const struct tls_server_spec spec = { .cert = cert_pem(&c->server),
+                                          .key = key_pem(&c->server),
+                                          .client_ca = auth ? cert_pem(&c->ca) : STR_EMPTY,
+                                          .client_auth = auth };
     struct err err;
     client_start(f, 0);
     struct tls_server *tls = tls_server_load(&spec, fs_posix(), &err);
@@ -821,7 +889,9 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     for (int i = 0; i < 2; i++) { /* neither on the good connection above nor on a failed one */
         struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
         ask(&f, &b);
-        assert_has(b.err.text, ": tls: failed to verify certificate: x509: certificate signed by unknown authority");
+        assert_has(
+            b.err.text,
+            ": tls: failed to verify certificate: x509: certificate signed by unknown authority");
     }
     unsigned seen = f.peer.count;
     c.tls_config.insecure_skip_verify = true;
@@ -842,7 +912,8 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     c.tls_config.server_name = STR("else.test");
     struct asked g = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     ask(&f, &g);
-    assert_has(g.err.text, "tls: failed to verify certificate: x509: certificate is valid for srv.test, not else.test");
+    assert_has(g.err.text, "tls: failed to verify certificate: x509: certificate is valid for "
+                           "srv.test, not else.test");
     c.tls_config.server_name = STR_EMPTY;
     c.tls_config.max_version = HTTP_TLS_11;
     struct asked h = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
@@ -869,7 +940,8 @@ static void a_client_certificate_is_sent_and_read_again_when_its_file_changes(vo
     assert_false(none.arrived);
     c.tls_config.cert = cert_pem(&certs.client);
     c.tls_config.key = key_pem(&certs.client);
-    struct asked inline_pair = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct asked inline_pair = { .call = {
+                                     .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     ask(&f, &inline_pair);
     assert_string_equal(inline_pair.err.text, "");
     assert_int_equal(inline_pair.status, 200);
@@ -916,7 +988,9 @@ static void a_host_that_does_not_answer_leaves_room_for_others_and_all_have_thei
     char url[64];
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)http_server_port(live.server, 0));
     for (size_t i = 0; i < DEAD; i++) {
-        dead[i].call = (struct http_call){ .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 300 };
+        dead[i].call = (struct http_call){ .method = STR("GET"),
+                                           .url = url_of(&f, "/keep"),
+                                           .timeout_ms = 300 };
         send_call(&f, &dead[i]);
     }
     for (size_t i = 0; i < LIVE; i++) {
@@ -959,7 +1033,8 @@ static void many_dead_hosts_do_not_shut_out_who_has_answered_before(void **state
     wait_done(&f, &known);
     for (size_t i = 0; i < DEAD; i++) {
         snprintf(urls[i], sizeof urls[i], "http://127.0.0.%zu:%u/keep", i + 2, port);
-        dead[i].call = (struct http_call){ .method = STR("GET"), .url = str_c(urls[i]), .timeout_ms = 1000 };
+        dead[i].call =
+            (struct http_call){ .method = STR("GET"), .url = str_c(urls[i]), .timeout_ms = 1000 };
         send_call(&f, &dead[i]);
     }
     send_call(&f, &again);
@@ -992,7 +1067,8 @@ static void answer_on(struct fixture *f, int connection, struct asked *a)
     assert_int_equal(a->status, 200);
 }
 
-static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it(void **state)
+static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it(
+    void **state)
 {
     (void)state;
     struct fixture f;
@@ -1002,7 +1078,8 @@ static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_
     char url[64];
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)port);
     for (unsigned round = 0; round < 3; round++) {
-        struct asked first = { .call = { .method = STR("GET"), .url = str_c(url) } }, second = first, third = first;
+        struct asked first = { .call = { .method = STR("GET"), .url = str_c(url) } },
+                     second = first, third = first;
         send_call(&f, &first);
         turn_until_readable(&f, listener);
         int connection = accept(listener, NULL, NULL);
@@ -1067,8 +1144,10 @@ int main(void)
         cmocka_unit_test(broken_answers_are_errors),
         cmocka_unit_test(a_server_is_trusted_by_ca_and_name),
         cmocka_unit_test(a_client_certificate_is_sent_and_read_again_when_its_file_changes),
-        cmocka_unit_test(a_host_that_does_not_answer_leaves_room_for_others_and_all_have_their_turn),
-        cmocka_unit_test(a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it),
+        cmocka_unit_test(
+            a_host_that_does_not_answer_leaves_room_for_others_and_all_have_their_turn),
+        cmocka_unit_test(
+            a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it),
         cmocka_unit_test(many_dead_hosts_do_not_shut_out_who_has_answered_before),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/http_guard.h"
 #include "io/http_guard_int.h"
@@ -38,7 +38,10 @@ static struct http_guard *current(void *arg)
 static void start(struct fixture *f, const struct http_guard_spec *spec)
 {
     struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
-    struct http_server_config config = { .listeners = &listener, .listeners_count = 1, .handle = handle, .arg = f,
+    struct http_server_config config = { .listeners = &listener,
+                                         .listeners_count = 1,
+                                         .handle = handle,
+                                         .arg = f,
                                          .hooks = { .arg = f, .guard = current } };
     struct err err;
     memset(f, 0, sizeof *f);
@@ -86,7 +89,8 @@ static void only_known_users_with_their_password_come_in(void **state)
 {
     (void)state;
     struct fixture f;
-    start(&f, &(struct http_guard_spec){ .users = &alice, .users_count = 1, .headers = &frame, .headers_count = 1 });
+    start(&f, &(struct http_guard_spec){
+                  .users = &alice, .users_count = 1, .headers = &frame, .headers_count = 1 });
     expect(&f, "", "HTTP/1.1 401 ");
     expect(&f, "", "WWW-Authenticate: Basic\r\n");
     expect(&f, "", "\r\n\r\nUnauthorized\n");
@@ -106,7 +110,8 @@ static void a_good_password_is_compared_once(void **state)
     (void)state;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct http_guard *g = http_guard_new(&(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    struct http_guard *g =
+        http_guard_new(&(struct http_guard_spec){ .users = &alice, .users_count = 1 });
     struct http_header h = { STR("Authorization"), STR("Basic YWxpY2U6c2VjcmV0") };
     struct http_request req = { .headers = &h, .headers_count = 1, .arena = &a };
     struct guard_ticket t;
@@ -159,8 +164,12 @@ static void a_right_password_that_has_no_turn_is_not_refused(void **state)
     sem_init(&comparing, 0, 0);
     sem_init(&may_end, 0, 0);
     sem_init(&ended, 0, 0);
-    for (size_t i = 0; i < ARRAY_LEN(held); i++) { /* one is compared, and the address has its share of the queue */
-        held[i] = (struct guard_ticket){ .guard = f.guard, .hash = STR(HASH), .holder = { .n = 4, .b = { 127, 0, 0, 1 } }, .done = end_when_told };
+    for (size_t i = 0; i < ARRAY_LEN(held);
+         i++) { /* one is compared, and the address has its share of the queue */
+        held[i] = (struct guard_ticket){ .guard = f.guard,
+                                         .hash = STR(HASH),
+                                         .holder = { .n = 4, .b = { 127, 0, 0, 1 } },
+                                         .done = end_when_told };
         assert_true(guard_compare(f.server->comparer, &held[i]));
         if (i == 0)
             sem_wait(&comparing);
@@ -177,7 +186,8 @@ static void a_right_password_that_has_no_turn_is_not_refused(void **state)
 static void the_rate_limit_is_a_bucket_that_fills_with_time(void **state)
 {
     (void)state;
-    struct http_guard *g = http_guard_new(&(struct http_guard_spec){ .rate_interval_ns = 1000, .rate_burst = 2 });
+    struct http_guard *g =
+        http_guard_new(&(struct http_guard_spec){ .rate_interval_ns = 1000, .rate_burst = 2 });
     struct http_request req = { 0 };
     struct guard_ticket t;
     assert_int_equal(guard_check(g, &req, 5000, &t), GUARD_PASS);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/clock_io.h"
 #include "io/http_line.h"
@@ -58,7 +58,8 @@ static bool on_piece(void *arg, struct str bytes)
     return !f->unwanted;
 }
 
-static void on_done(void *arg, enum http_line_end end, const struct http_answer *a, const struct err *why)
+static void on_done(void *arg, enum http_line_end end, const struct http_answer *a,
+                    const struct err *why)
 {
     struct fixture *f = arg;
     f->done++;
@@ -73,7 +74,9 @@ static void start(struct fixture *f)
     static const struct http_line_events events = { on_piece, on_done };
     memset(f, 0, sizeof *f);
     f->loop = loop_new("line");
-    f->listener = tcp_listen(f->loop, &loopback, &(struct tcp_listener_options){ .accepted = on_accepted, .arg = f }, &f->why);
+    f->listener =
+        tcp_listen(f->loop, &loopback,
+                   &(struct tcp_listener_options){ .accepted = on_accepted, .arg = f }, &f->why);
     assert_non_null(f->listener);
     f->line = http_line_new(f->loop, tcp_listener_address(f->listener), &events, f);
 }
@@ -119,7 +122,8 @@ static void one_connection_serves_many_requests(void **state)
         assert_true(str_eq(buf_view(&f.body), STR("hello")));
     }
     assert_int_equal(f.accepted, 1);
-    ask(&f, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n", FIXTURE_DEADLINE_MS);
+    ask(&f, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+        FIXTURE_DEADLINE_MS);
     assert_int_equal(f.status, 404);
     ask(&f, hello, FIXTURE_DEADLINE_MS);
     assert_int_equal(f.accepted, 2);

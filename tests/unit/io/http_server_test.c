@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/http_server.h"
 #include "io/thread.h"
@@ -121,7 +121,8 @@ static void start_with(struct fixture *f, struct http_server_config config)
 {
     struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
     struct err err;
-    *f = (struct fixture){ .timeouts_before = (int)metric_seen(TIMEOUTS, NULL), .cut_before = (int)metric_seen(CUT, NULL) };
+    *f = (struct fixture){ .timeouts_before = (int)metric_seen(TIMEOUTS, NULL),
+                           .cut_before = (int)metric_seen(CUT, NULL) };
     pthread_mutex_init(&f->m, NULL);
     pthread_cond_init(&f->changed, NULL);
     config.handle = handle;
@@ -195,7 +196,8 @@ static void the_target_arrives_raw(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(&f, "GET /a%2Fb/c+d?x=%20&y HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    struct buf b =
+        ask(&f, "GET /a%2Fb/c+d?x=%20&y HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "200 OK");
     assert_string_equal(f.target, "/a%2Fb/c+d?x=%20&y");
     assert_string_equal(f.path, "/a%2Fb/c+d");
@@ -229,7 +231,8 @@ static void a_client_that_expects_100_continue_gets_it(void **state)
     start(&f);
     struct buf b = { 0 };
     int fd = dial_fixture(&f);
-    send_text(fd, "POST /a HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
+    send_text(fd,
+              "POST /a HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
     assert_true(read_until(fd, &b, "100 Continue\r\n\r\n"));
     send_text(fd, "body");
     assert_true(read_until(fd, &b, "hello\n"));
@@ -261,11 +264,13 @@ static void a_kept_exchange_is_answered_from_another_thread(void **state)
     stop(&f);
 }
 
-static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late(void **state)
+static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late(
+    void **state)
 {
     (void)state;
     struct fixture f;
-    start_with(&f, (struct http_server_config){ .limits.timeout_ms = 50, .timeout_text = STR("too long\n") });
+    start_with(&f, (struct http_server_config){ .limits.timeout_ms = 50,
+                                                .timeout_text = STR("too long\n") });
     int fd = dial_fixture(&f);
     struct buf b = { 0 };
     send_text(fd, "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -407,17 +412,20 @@ static void long_targets_headers_and_bodies_are_refused(void **state)
     buf_deinit(&q);
     buf_deinit(&b);
 
-    b = ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 9999999\r\n\r\n");
+    b = ask(&f,
+            "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 9999999\r\n\r\n");
     assert_has(b, "HTTP/1.1 413 ");
     buf_deinit(&b);
-    q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n7d0\r\n", 'a', 2000,
-                 "\r\n0\r\n\r\n");
+    q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: "
+                 "chunked\r\n\r\n7d0\r\n",
+                 'a', 2000, "\r\n0\r\n\r\n");
     b = ask(&f, q.p);
     assert_has(b, "HTTP/1.1 413 ");
     buf_deinit(&b);
     buf_deinit(&q);
     assert_int_equal(f.handled, 0);
-    q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 1000\r\n\r\n", 'a', 1000, "");
+    q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 1000\r\n\r\n",
+                 'a', 1000, "");
     b = ask(&f, q.p);
     assert_has(b, "200 OK");
     assert_int_equal(f.body_bytes, 1000);
@@ -429,12 +437,16 @@ static void long_targets_headers_and_bodies_are_refused(void **state)
 static void transfer_encodings_but_chunked_are_refused(void **state)
 {
     (void)state;
-    static const char *const values[] = { "identity", "gzip, chunked", "chunked, chunked", "xchunked" };
+    static const char *const values[] = { "identity", "gzip, chunked", "chunked, chunked",
+                                          "xchunked" };
     struct fixture f;
     start(&f);
     for (size_t i = 0; i < ARRAY_LEN(values); i++) {
         struct buf request = { 0 }, b = { 0 };
-        buf_printf(&request, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: %s\r\nContent-Length: 2\r\n\r\n[]", values[i]);
+        buf_printf(
+            &request,
+            "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: %s\r\nContent-Length: 2\r\n\r\n[]",
+            values[i]);
         int fd = dial_fixture(&f);
         send_text(fd, request.p);
         assert_true(read_until(fd, &b, "Unsupported transfer encoding"));
@@ -444,7 +456,8 @@ static void transfer_encodings_but_chunked_are_refused(void **state)
         buf_deinit(&request);
         buf_deinit(&b);
     }
-    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked \r\n\r\n0\r\n\r\n");
+    struct buf b =
+        ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked \r\n\r\n0\r\n\r\n");
     assert_has(b, "HTTP/1.1 501 "); /* libmicrohttpd does not take it for chunked */
     buf_deinit(&b);
     assert_int_equal(atomic_load(&f.handled), 0);
@@ -472,10 +485,12 @@ static void slow_and_idle_clients_are_cut_off(void **state)
 {
     (void)state;
     struct fixture f;
-    start_with(&f, (struct http_server_config){
-                       .limits = { .header_timeout_ms = 60, .idle_timeout_ms = 60, .body_timeout_ms = 60 } });
+    start_with(&f, (struct http_server_config){ .limits = { .header_timeout_ms = 60,
+                                                            .idle_timeout_ms = 60,
+                                                            .body_timeout_ms = 60 } });
     struct buf b = { 0 };
-    int silent = dial_fixture(&f), half = dial_fixture(&f), idle = dial_fixture(&f), body = dial_fixture(&f);
+    int silent = dial_fixture(&f), half = dial_fixture(&f), idle = dial_fixture(&f),
+        body = dial_fixture(&f);
     send_text(half, "GET / HTTP/1.1\r\nHos");
     send_text(body, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n01");
     send_text(idle, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -586,7 +601,8 @@ static void a_client_that_does_not_read_costs_little_and_is_cut_off(void **state
     while (atomic_load(&f.pull_ends) == 0)
         assert_true(test_now_ms() < end);
     assert_true(atomic_load(&f.pulls) < 500); /* socket buffers, not memory */
-    assert_int_equal(poll(&(struct pollfd){ .fd = fd }, 1, FIXTURE_DEADLINE_MS), 1); /* reset: it cannot be taken for whole */
+    assert_int_equal(poll(&(struct pollfd){ .fd = fd }, 1, FIXTURE_DEADLINE_MS),
+                     1); /* reset: it cannot be taken for whole */
     close(fd);
     stop(&f);
 }
@@ -751,7 +767,8 @@ static void fill_all_places(void)
     struct fixture f;
     struct http_exchange *kept[PLACES];
     int fds[PLACES];
-    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES }, .vital = is_vital });
+    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES },
+                                                .vital = is_vital });
     for (size_t i = 0; i < PLACES; i++) {
         fds[i] = dial_fixture(&f);
         send_text(fds[i], "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -785,7 +802,8 @@ static void long_requests_hold_up_nobody(void **state)
     (void)state;
     struct fixture f;
     start_with(&f, (struct http_server_config){ .limits = { .threads = 1 } });
-    struct buf q = repeated("POST /keep HTTP/1.1\r\nHost: h\r\nContent-Length: 300000\r\n\r\n", 'a', 300000, "");
+    struct buf q = repeated("POST /keep HTTP/1.1\r\nHost: h\r\nContent-Length: 300000\r\n\r\n", 'a',
+                            300000, "");
     int first = dial_fixture(&f), second = dial_fixture(&f);
     send_text(first, q.p);
     struct http_exchange *x = wait_kept(&f);
@@ -819,7 +837,8 @@ static void bodies_of_all_requests_together_are_bounded(void **state)
     struct fixture f;
     int fds[CLIENTS];
     start_with(&f, (struct http_server_config){ .limits = { .bodies_bytes_max = 1024 * KIB } });
-    struct buf q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 400000\r\n\r\n", 'a', 230 * KIB, "");
+    struct buf q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 400000\r\n\r\n", 'a',
+                            230 * KIB, "");
     size_t refused = 0;
     for (size_t i = 0; i < CLIENTS; i++) {
         fds[i] = dial_fixture(&f);
@@ -834,7 +853,8 @@ static void bodies_of_all_requests_together_are_bounded(void **state)
         buf_deinit(&b);
     }
     assert_true(refused > 0);
-    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
+    struct buf b =
+        ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
     assert_has(b, "hello\n");
     buf_deinit(&b);
     for (size_t i = 0; i < CLIENTS; i++)
@@ -857,7 +877,9 @@ static void a_worker_that_hangs_ends_the_process(void **state)
     pid_t child = fork();
     if (child == 0) {
         struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
-        struct http_server_config c = { .listeners = &listener, .listeners_count = 1, .handle = hang,
+        struct http_server_config c = { .listeners = &listener,
+                                        .listeners_count = 1,
+                                        .handle = hang,
                                         .limits = { .threads = 1, .stuck_timeout_ms = 50 } };
         struct err err;
         struct http_server *s = http_server_new(&c, &err);
@@ -912,7 +934,8 @@ static void heads_that_could_be_read_in_two_ways_are_refused(void **state)
         buf_deinit(&q);
     }
     assert_int_equal(atomic_load(&f.handled), 0);
-    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: [::1]:9093\r\nContent-Length: 2\r\nContent-Length: 2\r\nX:\r\nY: \t a\tb \r\n"
+    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: [::1]:9093\r\nContent-Length: "
+                           "2\r\nContent-Length: 2\r\nX:\r\nY: \t a\tb \r\n"
                            "Connection: close\r\n\r\n[]");
     assert_has(b, "hello\n"); /* as Go's server: nobody can disagree on these */
     buf_deinit(&b);
@@ -928,8 +951,9 @@ static void nothing_is_read_after_chunks(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2;\n[]\r\n0\r\n\r\n"
-                           "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
+    struct buf b = ask(
+        &f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2;\n[]\r\n0\r\n\r\n"
+            "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "HTTP/1.1 200 OK\r\n");
     assert_has(b, "Connection: close\r\n");
     assert_null(strstr(b.p + 1, "HTTP/1.1 "));
@@ -964,7 +988,8 @@ static void storm_handle(void *arg, struct http_exchange *x)
             return;
         }
     }
-    http_response_text(&x->response, 200, STR("text/plain"), x->request.body.n ? x->request.body : STR("hello\n"));
+    http_response_text(&x->response, 200, STR("text/plain"),
+                       x->request.body.n ? x->request.body : STR("hello\n"));
     http_exchange_finish(x);
 }
 
@@ -1005,7 +1030,8 @@ static void storm_client(void *arg)
     };
     struct storm_client *c = arg;
     while (!atomic_load(&c->storm->over)) {
-        struct sockaddr_in sa = { .sin_family = AF_INET, .sin_port = htons(c->port),
+        struct sockaddr_in sa = { .sin_family = AF_INET,
+                                  .sin_port = htons(c->port),
                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (connect(fd, (struct sockaddr *)&sa, sizeof sa) != 0) {
@@ -1039,8 +1065,12 @@ static void a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well(void **sta
         sem_init(&s.owed, 0, 0);
         sem_init(&s.ended, 0, 0);
         struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
-        struct http_server_config config = { .listeners = &listener, .listeners_count = 1, .handle = storm_handle, .arg = &s,
-                                             .limits = { .timeout_ms = 20, .header_timeout_ms = 30 } };
+        struct http_server_config config = { .listeners = &listener,
+                                             .listeners_count = 1,
+                                             .handle = storm_handle,
+                                             .arg = &s,
+                                             .limits = { .timeout_ms = 20,
+                                                         .header_timeout_ms = 30 } };
         struct err err;
         struct thread finisher = { 0 };
         struct storm_client clients[CLIENTS];
@@ -1049,8 +1079,11 @@ static void a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well(void **sta
         assert_true(http_server_start(s.server, &err));
         assert_true(thread_start(&finisher, "finisher", storm_finish, &s, &err));
         for (uint32_t i = 0; i < CLIENTS; i++) {
-            clients[i] = (struct storm_client){ .storm = &s, .seed = round * 100 + i, .port = http_server_port(s.server, 0) };
-            assert_true(thread_start(&clients[i].thread, "client", storm_client, &clients[i], &err));
+            clients[i] = (struct storm_client){ .storm = &s,
+                                                .seed = round * 100 + i,
+                                                .port = http_server_port(s.server, 0) };
+            assert_true(
+                thread_start(&clients[i].thread, "client", storm_client, &clients[i], &err));
         }
         for (uint32_t i = 0; i < CONNECTIONS;)
             i += sem_wait(&s.ended) == 0;
@@ -1081,7 +1114,8 @@ int main(void)
         cmocka_unit_test(head_has_the_length_and_no_body),
         cmocka_unit_test(a_client_that_expects_100_continue_gets_it),
         cmocka_unit_test(a_kept_exchange_is_answered_from_another_thread),
-        cmocka_unit_test(an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late),
+        cmocka_unit_test(
+            an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late),
         cmocka_unit_test(a_client_that_hangs_up_is_noticed),
         cmocka_unit_test(a_client_that_has_said_its_last_word_is_answered),
         cmocka_unit_test(a_connection_may_begin_with_a_long_head),

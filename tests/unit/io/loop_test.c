@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/clock_io.h"
 #include "io/loop.h"
@@ -154,7 +154,8 @@ static void posted_calls_run_on_the_loop_in_order(void **state)
     struct step s[3];
     memset(s, 0, sizeof s);
     for (size_t i = 0; i < 3; i++)
-        s[i] = (struct step){ .trace = &t, .name = "abz"[i], .call = { .run = fire, .arg = &s[i] } };
+        s[i] =
+            (struct step){ .trace = &t, .name = "abz"[i], .call = { .run = fire, .arg = &s[i] } };
     struct thread th = { 0 };
     struct err err;
     assert_true(thread_start(&th, "poster", post_many, s, &err));
@@ -199,7 +200,8 @@ static void the_end_of_a_turn_comes_after_all_of_its_callbacks_and_once(void **s
     struct step s[3];
     memset(s, 0, sizeof s);
     for (size_t i = 0; i < 3; i++)
-        s[i] = (struct step){ .trace = &t, .name = "det"[i], .call = { .run = fire, .arg = &s[i] } };
+        s[i] =
+            (struct step){ .trace = &t, .name = "det"[i], .call = { .run = fire, .arg = &s[i] } };
     s[0].timer = (struct loop_timer){ .fire = end_and_defer, .arg = s };
     s[2].timer = (struct loop_timer){ .fire = fire, .arg = &s[2] };
     loop_timer_in(t.loop, &s[0].timer, 0);

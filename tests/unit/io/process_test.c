@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/addr.h"
 #include "io/clock_io.h"
@@ -25,11 +25,14 @@ static void the_process_knows_its_figures(void **state)
     process_metrics_register(r);
     double now = (double)clock_wall().s;
     assert_true(metric_seen_in(r, "process_resident_memory_bytes", NULL) > 100000);
-    assert_true(metric_seen_in(r, "process_virtual_memory_bytes", NULL) >= metric_seen_in(r, "process_resident_memory_bytes", NULL));
+    assert_true(metric_seen_in(r, "process_virtual_memory_bytes", NULL) >=
+                metric_seen_in(r, "process_resident_memory_bytes", NULL));
     assert_true(metric_seen_in(r, "process_virtual_memory_max_bytes", NULL) > 0);
     assert_true(metric_seen_in(r, "process_max_fds", NULL) >= 3);
-    assert_true(metric_seen_in(r, "process_start_time_seconds", NULL) <= now + 2 && metric_seen_in(r, "process_start_time_seconds", NULL) > now - 3600);
-    double before = metric_seen_in(r, "process_open_fds", NULL), cpu = metric_seen_in(r, "process_cpu_seconds_total", NULL);
+    assert_true(metric_seen_in(r, "process_start_time_seconds", NULL) <= now + 2 &&
+                metric_seen_in(r, "process_start_time_seconds", NULL) > now - 3600);
+    double before = metric_seen_in(r, "process_open_fds", NULL),
+           cpu = metric_seen_in(r, "process_cpu_seconds_total", NULL);
     int fd = open("/dev/null", O_RDONLY);
     assert_true(metric_seen_in(r, "process_open_fds", NULL) == before + 1);
     assert_true(metric_seen_in(r, "process_cpu_seconds_total", NULL) >= cpu);
@@ -137,7 +140,8 @@ static void addresses_have_texts(void **state)
 {
     (void)state;
     static const char *const good[] = { "1.2.3.4:80", "[::1]:9094", "0.0.0.0:0" };
-    static const char *const bad[] = { "", "1.2.3.4", "h:80", "1.2.3.4:", "1.2.3.4:x", "1.2.3.4:65536", "::1:80", "1.2.3.4:+1" };
+    static const char *const bad[] = { "",          "1.2.3.4",       "h:80",   "1.2.3.4:",
+                                       "1.2.3.4:x", "1.2.3.4:65536", "::1:80", "1.2.3.4:+1" };
     for (size_t i = 0; i < ARRAY_LEN(good); i++) {
         struct addr a, back;
         struct sockaddr_storage sa;

@@ -59,11 +59,13 @@ static bool is_log(void *arg, struct str path)
 static void try_files(struct err *err)
 {
     const struct str data = STR("data");
-    HOLDS(mkdir("data", 0700) == 0 && mkdir("disk", 0700) == 0 && symlink("../disk", "data/wal") == 0 && creat("config", 0600) >= 0);
+    HOLDS(mkdir("data", 0700) == 0 && mkdir("disk", 0700) == 0 &&
+          symlink("../disk", "data/wal") == 0 && creat("config", 0600) >= 0);
     HOLDS(porter_start(is_log, NULL, err));
     if (!sandbox_files(&data, 1, err))
         _exit(NOT_OFFERED);
-    HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 && link("data/a", "data/d/a") == 0 && truncate("data/a", 1) == 0);
+    HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 &&
+          link("data/a", "data/d/a") == 0 && truncate("data/a", 1) == 0);
     HOLDS(creat("data/wal/0", 0600) >= 0 && open("config", O_RDONLY) >= 0);
     FAILS(open("config", O_WRONLY), EACCES);
     FAILS(unlink("config"), EACCES);
@@ -106,7 +108,8 @@ static void try_calls(struct err *err)
     FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
     FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
     FAILS(mknod("program", S_IFREG | 04755, 0), EPERM);
-    HOLDS(open("file", O_CREAT | O_WRONLY, 0755) >= 0 && syscall(SYS_openat, AT_FDCWD, "file", O_RDONLY, 04755) >= 0);
+    HOLDS(open("file", O_CREAT | O_WRONLY, 0755) >= 0 &&
+          syscall(SYS_openat, AT_FDCWD, "file", O_RDONLY, 04755) >= 0);
 }
 
 static void threads_start_and_programs_do_not(void **state)

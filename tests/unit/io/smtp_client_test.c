@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/fs_posix.h"
 #include "io/smtp_client.h"
@@ -87,7 +87,8 @@ static bool answer_line(struct mail_server *s, struct str line, bool *data)
         return true;
     }
     if (str_starts(line, STR("EHLO"))) {
-        say(s, s->offers_starttls && !s->session ? "250-m\r\n250 STARTTLS\r\n" : "250-m\r\n250 AUTH PLAIN\r\n");
+        say(s, s->offers_starttls && !s->session ? "250-m\r\n250 STARTTLS\r\n"
+                                                 : "250-m\r\n250 AUTH PLAIN\r\n");
     } else if (str_starts(line, STR("STARTTLS"))) {
         say(s, "220 go\r\n");
         return server_handshake(s);
@@ -179,7 +180,8 @@ static void deliver(struct delivery *d, uint16_t port, int64_t timeout_ms)
     d->job.to = to;
     d->job.to_count = 1;
     d->job.message = STR("Subject: hi\r\n\r\nbody\r\n");
-    d->call = (struct smtp_call){ .job = &d->job, .timeout_ms = timeout_ms, .done = on_done, .arg = d };
+    d->call =
+        (struct smtp_call){ .job = &d->job, .timeout_ms = timeout_ms, .done = on_done, .arg = d };
     smtp_client_send(c, &d->call);
     assert_false(d->done);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
@@ -202,7 +204,9 @@ static void a_mail_is_delivered_in_clear_text(void **state)
     assert_string_equal(d.result.err.text, "");
     assert_true(d.result.delivered);
     thread_join(&s.thread);
-    assert_non_null(strstr(s.got.p, "AUTH PLAIN AHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
+    assert_non_null(strstr(
+        s.got.p,
+        "AUTH PLAIN AHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
     server_stop(&s);
 }
 
@@ -215,23 +219,31 @@ static void a_mail_is_delivered_over_tls_from_the_start_or_by_starttls(void **st
     cert_make(&cert, "srv", &ca, NULL, LOOPBACK_IP, 10);
     const struct tls_server_spec spec = { .cert = cert_pem(&cert), .key = key_pem(&cert) };
     struct tls_server *tls = tls_server_load(&spec, fs_posix(), &err);
-    const struct http_tls_config trusted = { .ca = cert_pem(&ca) }, wrong = { .ca = cert_pem(&cert) };
+    const struct http_tls_config trusted = { .ca = cert_pem(&ca) },
+                                 wrong = { .ca = cert_pem(&cert) };
     for (int implicit = 0; implicit < 2; implicit++) {
         struct mail_server s = { .tls = tls, .implicit = implicit, .offers_starttls = !implicit };
         server_start(&s);
-        struct delivery d = { .job = { .require_tls = true, .implicit_tls = implicit, .tls = &trusted } };
+        struct delivery d = {
+            .job = { .require_tls = true, .implicit_tls = implicit, .tls = &trusted }
+        };
         deliver(&d, s.port, 0);
         assert_string_equal(d.result.err.text, "");
         assert_true(d.result.delivered);
         server_stop(&s);
         struct mail_server s2 = { .tls = tls, .implicit = implicit, .offers_starttls = !implicit };
         server_start(&s2);
-        struct delivery e = { .job = { .require_tls = true, .implicit_tls = implicit, .tls = &wrong,
+        struct delivery e = { .job = { .require_tls = true,
+                                       .implicit_tls = implicit,
+                                       .tls = &wrong,
                                        .hello = STR("me") } };
-        e.job.tls = &(struct http_tls_config){ .ca = cert_pem(&ca), .server_name = STR("else.test") };
+        e.job.tls =
+            &(struct http_tls_config){ .ca = cert_pem(&ca), .server_name = STR("else.test") };
         deliver(&e, s2.port, 0);
         char want[256];
-        snprintf(want, sizeof want, "%s: tls: failed to verify certificate: x509: certificate is not valid for any names, but wanted to match else.test",
+        snprintf(want, sizeof want,
+                 "%s: tls: failed to verify certificate: x509: certificate is not valid for any "
+                 "names, but wanted to match else.test",
                  implicit ? "establish TLS connection to server" : "send STARTTLS command");
         assert_string_equal(e.result.err.text, want);
         assert_true(e.result.retry);
@@ -250,17 +262,22 @@ static void failures_before_the_dialogue_are_named(void **state)
     struct delivery d = { 0 };
     deliver(&d, port, 0);
     char want[128];
-    snprintf(want, sizeof want, "establish connection to server: dial tcp 127.0.0.1:%u: connect: connection refused", (unsigned)port);
+    snprintf(want, sizeof want,
+             "establish connection to server: dial tcp 127.0.0.1:%u: connect: connection refused",
+             (unsigned)port);
     assert_string_equal(d.result.err.text, want);
     assert_true(d.result.retry);
     struct delivery n = { .job.host = STR("nope.invalid") };
     deliver(&n, 25, 0);
-    assert_string_equal(n.result.err.text, "establish connection to server: dial tcp: lookup nope.invalid: no such host");
+    assert_string_equal(
+        n.result.err.text,
+        "establish connection to server: dial tcp: lookup nope.invalid: no such host");
     const struct http_tls_config bad = { .ca_file = STR("/nonexistent/ca.pem") };
     struct delivery t = { .job = { .implicit_tls = true, .tls = &bad } };
     deliver(&t, port, 0);
     assert_false(t.result.retry);
-    assert_non_null(strstr(t.result.err.text, "open /nonexistent/ca.pem: no such file or directory"));
+    assert_non_null(
+        strstr(t.result.err.text, "open /nonexistent/ca.pem: no such file or directory"));
 }
 
 static void a_server_that_says_nothing_is_given_up_at_the_timeout(void **state)

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
@@ -81,7 +81,9 @@ static const struct addr loopback = { .ip = { { 127, 0, 0, 1 }, 4 } };
 
 static void listen_fixture(struct fixture *f)
 {
-    struct tcp_listener_options o = { .accepted = on_accepted, .arg = f, .tls = f->tls_server ? current_tls : NULL };
+    struct tcp_listener_options o = { .accepted = on_accepted,
+                                      .arg = f,
+                                      .tls = f->tls_server ? current_tls : NULL };
     struct err err;
     f->listener = tcp_listen(f->loop, &loopback, &o, &err);
     if (!f->listener)
@@ -90,7 +92,10 @@ static void listen_fixture(struct fixture *f)
 
 static void connect_fixture(struct fixture *f, mono_ms deadline, const char *name)
 {
-    struct tcp_options o = { .events = events, .arg = &f->a, .deadline = deadline, .tls = f->tls_client,
+    struct tcp_options o = { .events = events,
+                             .arg = &f->a,
+                             .deadline = deadline,
+                             .tls = f->tls_client,
                              .server_name = str_c(name) };
     f->a.tcp = tcp_connect(f->loop, tcp_listener_address(f->listener), &o);
     assert_int_equal(f->a.opened, 0);
@@ -161,7 +166,8 @@ static void a_refused_connection_says_so_in_gos_words(void **state)
     f.a.tcp = tcp_connect(f.loop, &to, &o);
     wait_for(&f, f.a.closed);
     char want[128];
-    snprintf(want, sizeof want, "dial tcp 127.0.0.1:%u: connect: connection refused", (unsigned)port);
+    snprintf(want, sizeof want, "dial tcp 127.0.0.1:%u: connect: connection refused",
+             (unsigned)port);
     assert_string_equal(f.a.why.text, want);
     stop(&f);
 }
@@ -201,7 +207,9 @@ static void more_than_the_queue_holds_is_refused(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct tcp_options o = { .events = events, .arg = &f.a, .deadline = MONO_NEVER, .write_bytes_max = 10 };
+    struct tcp_options o = {
+        .events = events, .arg = &f.a, .deadline = MONO_NEVER, .write_bytes_max = 10
+    };
     f.a.tcp = tcp_connect(f.loop, tcp_listener_address(f.listener), &o);
     assert_true(tcp_write(f.a.tcp, STR("12345678")));
     assert_false(tcp_write(f.a.tcp, STR("901")));
@@ -267,7 +275,8 @@ static void certs_free(struct certs *c)
     cert_free(&c->client);
 }
 
-static void tls_start(struct fixture *f, const struct tls_server_spec *spec, const struct http_tls_config *config)
+static void tls_start(struct fixture *f, const struct tls_server_spec *spec,
+                      const struct http_tls_config *config)
 {
     struct err err;
     memset(f, 0, sizeof *f);
@@ -287,7 +296,8 @@ static void one_write_is_one_record(void **state)
     struct certs c;
     struct fixture f;
     certs_make(&c);
-    tls_start(&f, &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server) },
+    tls_start(&f,
+              &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server) },
               &(struct http_tls_config){ .ca = cert_pem(&c.ca) });
     connect_fixture(&f, MONO_NEVER, "srv.test");
     assert_true(tcp_write(f.a.tcp, STR("first")));
@@ -317,15 +327,20 @@ static void a_server_with_another_name_or_ca_is_refused(void **state)
         bool other_ca;
     } cases[] = {
         { "else.test",
-          "tls: failed to verify certificate: x509: certificate is valid for srv.test, not else.test", false },
-        { "srv.test", "tls: failed to verify certificate: x509: certificate signed by unknown authority", true },
+          "tls: failed to verify certificate: x509: certificate is valid for srv.test, not "
+          "else.test",
+          false },
+        { "srv.test",
+          "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+          true },
     };
     struct certs c;
     certs_make(&c);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture f;
-        tls_start(&f, &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server) },
-                  &(struct http_tls_config){ .ca = cert_pem(cases[i].other_ca ? &c.other : &c.ca) });
+        tls_start(
+            &f, &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server) },
+            &(struct http_tls_config){ .ca = cert_pem(cases[i].other_ca ? &c.other : &c.ca) });
         connect_fixture(&f, MONO_NEVER, cases[i].name);
         wait_for(&f, f.a.closed);
         assert_string_equal(f.a.why.text, cases[i].want);
@@ -374,7 +389,8 @@ static void client_certificates_are_asked_for_and_checked(void **state)
         { TLS_CLIENT_AUTH_REQUIRE_ANY, NOBODY, false, false },
         { TLS_CLIENT_AUTH_REQUIRE_ANY, STRANGER, false, true },
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, NOBODY, false, true },
-        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, STRANGER, false, false }, /* sent although its issuer was not asked for */
+        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, STRANGER, false,
+          false }, /* sent although its issuer was not asked for */
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, KNOWN, false, true },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, NOBODY, false, false },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, STRANGER, false, false },
@@ -394,14 +410,17 @@ static void client_certificates_are_asked_for_and_checked(void **state)
             config.cert = cert_pem(own);
             config.key = key_pem(own);
         }
-        tls_start(&f,
-                  &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server),
-                                             .client_ca = cases[i].auth >= TLS_CLIENT_AUTH_VERIFY_IF_GIVEN
-                                                              ? cert_pem(&c.ca)
-                                                              : STR_EMPTY,
-                                             .client_auth = cases[i].auth,
-                                             .allowed_sans = sans, .allowed_sans_count = cases[i].sans ? 1 : 0 },
-                  &config);
+        tls_start(
+            &f,
+            &(struct tls_server_spec){ .cert = cert_pem(&c.server),
+                                       .key = key_pem(&c.server),
+                                       .client_ca = cases[i].auth >= TLS_CLIENT_AUTH_VERIFY_IF_GIVEN
+                                                        ? cert_pem(&c.ca)
+                                                        : STR_EMPTY,
+                                       .client_auth = cases[i].auth,
+                                       .allowed_sans = sans,
+                                       .allowed_sans_count = cases[i].sans ? 1 : 0 },
+            &config);
         connect_fixture(&f, MONO_NEVER, "srv.test");
         wait_for(&f, f.b.opened || f.b.closed);
         if (cases[i].in != (f.b.opened == 1))
@@ -419,7 +438,8 @@ static void versions_that_do_not_meet_fail_the_handshake(void **state)
     struct fixture f;
     certs_make(&c);
     tls_start(&f,
-              &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server),
+              &(struct tls_server_spec){ .cert = cert_pem(&c.server),
+                                         .key = key_pem(&c.server),
                                          .min_version = HTTP_TLS_13 },
               &(struct http_tls_config){ .ca = cert_pem(&c.ca), .max_version = HTTP_TLS_12 });
     connect_fixture(&f, MONO_NEVER, "srv.test");
@@ -437,7 +457,8 @@ static void a_connection_can_change_to_tls(void **state)
     struct err err;
     certs_make(&c);
     start(&f);
-    struct tls_client *client = tls_client_load(&(struct http_tls_config){ .ca = cert_pem(&c.ca) }, fs_posix(), &err);
+    struct tls_client *client =
+        tls_client_load(&(struct http_tls_config){ .ca = cert_pem(&c.ca) }, fs_posix(), &err);
     assert_non_null(client);
     connect_fixture(&f, MONO_NEVER, "");
     wait_for(&f, f.a.opened && f.b.tcp);
@@ -462,7 +483,8 @@ static void changed_files_are_noticed_and_bad_material_is_named(void **state)
     struct tls_client *client = tls_client_load(&config, fs_posix(), &err);
     assert_non_null(client);
     assert_false(tls_client_changed(client));
-    assert_int_equal(pwrite(fd, c.other.crt_pem.data, c.other.crt_pem.size, 0), c.other.crt_pem.size);
+    assert_int_equal(pwrite(fd, c.other.crt_pem.data, c.other.crt_pem.size, 0),
+                     c.other.crt_pem.size);
     assert_true(tls_client_changed(client));
     tls_client_release(client);
     assert_int_equal(ftruncate(fd, 0), 0);
@@ -473,12 +495,15 @@ static void changed_files_are_noticed_and_bad_material_is_named(void **state)
     unlink(path);
     assert_null(tls_client_load(&config, fs_posix(), &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
-    const struct tls_server_spec crossed = { .cert = cert_pem(&c.server), .key = key_pem(&c.client) };
+    const struct tls_server_spec crossed = { .cert = cert_pem(&c.server),
+                                             .key = key_pem(&c.client) };
     assert_null(tls_server_load(&crossed, fs_posix(), &err));
     assert_string_equal(err.text, "tls: private key does not match public key");
     const struct str suite = STR("TLS_NOPE");
-    const struct tls_server_spec unknown = { .cert = cert_pem(&c.server), .key = key_pem(&c.server),
-                                             .cipher_suites = &suite, .cipher_suites_count = 1 };
+    const struct tls_server_spec unknown = { .cert = cert_pem(&c.server),
+                                             .key = key_pem(&c.server),
+                                             .cipher_suites = &suite,
+                                             .cipher_suites_count = 1 };
     assert_null(tls_server_load(&unknown, fs_posix(), &err));
     assert_string_equal(err.text, "unknown cipher: TLS_NOPE");
     certs_free(&c);
@@ -494,8 +519,12 @@ static void chosen_ciphers_and_curves_still_shake_hands(void **state)
     for (int max = HTTP_TLS_12; max <= HTTP_TLS_13; max++) {
         struct fixture f;
         tls_start(&f,
-                  &(struct tls_server_spec){ .cert = cert_pem(&c.server), .key = key_pem(&c.server), .max_version = max,
-                                             .cipher_suites = suites, .cipher_suites_count = 1, .curves = curves,
+                  &(struct tls_server_spec){ .cert = cert_pem(&c.server),
+                                             .key = key_pem(&c.server),
+                                             .max_version = max,
+                                             .cipher_suites = suites,
+                                             .cipher_suites_count = 1,
+                                             .curves = curves,
                                              .curves_count = 1 },
                   &(struct http_tls_config){ .ca = cert_pem(&c.ca) });
         connect_fixture(&f, MONO_NEVER, "srv.test");

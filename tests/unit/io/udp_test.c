@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/skip.h"
 
@@ -139,7 +139,8 @@ static void a_taken_port_is_an_error(void **state)
     open_side(l, &a, &loopback);
     assert_null(udp_open(l, udp_address(a.udp), 0, on_packet, &a, &err));
     char want[128];
-    snprintf(want, sizeof want, "listen udp 127.0.0.1:%u: bind: address already in use", (unsigned)udp_address(a.udp)->port);
+    snprintf(want, sizeof want, "listen udp 127.0.0.1:%u: bind: address already in use",
+             (unsigned)udp_address(a.udp)->port);
     assert_string_equal(err.text, want);
     udp_close(a.udp);
     loop_free(l);

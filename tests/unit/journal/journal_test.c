@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/log.h"
 #include "base/mem.h"
@@ -26,13 +26,14 @@ static bool collect(void *arg, uint8_t type, struct str payload, struct err *err
     return true;
 }
 
-static struct journal *open_journal(struct memfs *m, const struct journal_options *options, struct buf *seen,
-                                    struct journal_stats *stats)
+static struct journal *open_journal(struct memfs *m, const struct journal_options *options,
+                                    struct buf *seen, struct journal_stats *stats)
 {
     struct journal *j;
     struct err err = { 0 };
     struct journal_stats ignored;
-    if (!journal_open(&j, memfs_fs(m), STR("data"), options, collect, seen, stats ? stats : &ignored, &err))
+    if (!journal_open(&j, memfs_fs(m), STR("data"), options, collect, seen,
+                      stats ? stats : &ignored, &err))
         fail_msg("%s", err.text);
     return j;
 }
@@ -512,7 +513,8 @@ static void a_warm_journal_allocates_nothing(void **state)
         struct journal_batch batch;
         uint64_t before = alloc_count();
         for (int i = 0; i < 50; i++)
-            assert_true((i % 2 ? journal_append : journal_propose)(j, 1, STR("some payload of a record"), NULL, &err));
+            assert_true((i % 2 ? journal_append : journal_propose)(
+                j, 1, STR("some payload of a record"), NULL, &err));
         assert_true(journal_take(j, &batch));
         owners = alloc_count() - before;
         assert_true(journal_write(j, &batch, false, &err));
@@ -627,7 +629,9 @@ static void run_scenario(struct memfs *m, uint64_t seed, struct outcome *o)
     for (int step = 0; alive && step < 12; step++) {
         for (uint64_t k = rng_below(&rng, 4); k > 0; k--) {
             char payload[24] = { 0 };
-            struct buf b = { .p = payload, .capacity = sizeof payload, .limit_bytes = sizeof payload - 1 };
+            struct buf b = { .p = payload,
+                             .capacity = sizeof payload,
+                             .limit_bytes = sizeof payload - 1 };
             buf_u64(&b, ++o->appended);
             append(j, 1, payload);
         }
@@ -678,14 +682,16 @@ static void acknowledged_records_survive_a_crash_at_every_operation(void **state
                 for (size_t i = 2; i < record.n; i++)
                     number = number * 10 + (uint64_t)(record.p[i] - '0');
                 if (expected && number != expected && number > o.folding)
-                    fail_msg("seed %d stop %d: %d after %d", (int)seed, (int)stop, (int)number, (int)last);
+                    fail_msg("seed %d stop %d: %d after %d", (int)seed, (int)stop, (int)number,
+                             (int)last);
                 if (!expected && number > o.folding + 1)
                     fail_msg("seed %d stop %d: starts at %d", (int)seed, (int)stop, (int)number);
                 last = number;
                 expected = number + 1;
             }
             if (last < o.acked && o.acked > o.folding)
-                fail_msg("seed %d stop %d: acked %d, last %d", (int)seed, (int)stop, (int)o.acked, (int)last);
+                fail_msg("seed %d stop %d: acked %d, last %d", (int)seed, (int)stop, (int)o.acked,
+                         (int)last);
             buf_deinit(&seen);
             memfs_free(m);
             if (finished)
@@ -694,7 +700,8 @@ static void acknowledged_records_survive_a_crash_at_every_operation(void **state
     }
 }
 
-static struct journal *open_plain(struct memfs *m, struct journal_options options, struct journal_stats *stats)
+static struct journal *open_plain(struct memfs *m, struct journal_options options,
+                                  struct journal_stats *stats)
 {
     struct buf seen = { 0 };
     struct journal *j = open_journal(m, &options, &seen, stats);
@@ -713,8 +720,8 @@ static void bounds_hold_to_the_byte(void **state)
 {
     struct journal_stats stats;
     struct err err;
-    struct journal *j =
-        open_plain(*state, (struct journal_options){ .buffer_bytes_max = 51, .segment_bytes_max = 20 }, NULL);
+    struct journal *j = open_plain(
+        *state, (struct journal_options){ .buffer_bytes_max = 51, .segment_bytes_max = 20 }, NULL);
     append(j, 1, "twelve bytes"); /* more than a segment has room for, and alone in one */
     append(j, 1, "a");
     append(j, 1, "b");
@@ -726,15 +733,16 @@ static void bounds_hold_to_the_byte(void **state)
     flush_ok(j, true);
     journal_close(j);
     j = open_plain(*state, (struct journal_options){ 0 }, &stats);
-    assert_true(stats.segments == 3 && stats.records == 4 && stats.bytes == 51 && stats.lost_bytes == 0);
+    assert_true(stats.segments == 3 && stats.records == 4 && stats.bytes == 51 &&
+                stats.lost_bytes == 0);
     assert_int_equal(journal_rotate(j), 3);
     journal_close(j);
 }
 
 static void only_canonical_names_are_segments(void **state)
 {
-    static const char *const others[] = { "data/journal.07", "data/journal.", "data/journal.7x", "data/journalx7",
-                                          "data/journal.18446744073709551615" };
+    static const char *const others[] = { "data/journal.07", "data/journal.", "data/journal.7x",
+                                          "data/journalx7", "data/journal.18446744073709551615" };
     struct journal_stats stats;
     struct err err;
     for (size_t i = 0; i < ARRAY_LEN(others); i++)
@@ -869,12 +877,15 @@ static bool goes(char call, struct err *err)
     return !fails || err_set(err, ERR_IO, "no");
 }
 
-static bool spy_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool spy_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                     struct err *err)
 {
-    return goes(flags & FS_CREATE ? path.p[path.n - 1] : 'O', err) && spy.real.open(fs, path, flags, f, err);
+    return goes(flags & FS_CREATE ? path.p[path.n - 1] : 'O', err) &&
+           spy.real.open(fs, path, flags, f, err);
 }
 
-static bool spy_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+static bool spy_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
+                      struct err *err)
 {
     return goes('W', err) && spy.real.write(fs, f, at, p, n, err);
 }
@@ -941,7 +952,8 @@ static bool take_step(struct memfs *m, struct journal **j, char step, struct err
     } else {
         journal_close(*j);
         ok = journal_open(j, memfs_fs(m), STR("data"), NULL, collect, &seen, &stats, err);
-        buf_printf(&spy.calls, "=%d/%d/%d", (int)stats.segments, (int)stats.records, (int)stats.lost_bytes);
+        buf_printf(&spy.calls, "=%d/%d/%d", (int)stats.segments, (int)stats.records,
+                   (int)stats.lost_bytes);
     }
     buf_deinit(&seen);
     return ok;
@@ -963,7 +975,9 @@ static void each_failure_of_the_disk_is_told_and_mended_by_the_next_write(void *
         { "oswwo", "WDD", "L=0/0/0 D 0W!TSD!(journal: no) WSD!TSD(journal: no) LOMS=1/0/0" },
         { "owwo", "D", "L=0/0/0 D!(journal: no) D0WSD LOMS=1/2/0" },
         { "ouwwo", "S", "L=0/0/0 D0W WS!TSD(journal: no) 1WSD LOMSOMS=2/3/0" },
-        { "ouswwo", "S", "L=0/0/0 D0W S!(journal: no) (journal: an earlier sync of this segment failed) SD1WSD LOMSOMS=2/3/0" },
+        { "ouswwo", "S",
+          "L=0/0/0 D0W S!(journal: no) (journal: an earlier sync of this segment failed) SD1WSD "
+          "LOMSOMS=2/3/0" },
         { "ourwo", "S", "L=0/0/0 D0W 1 S!1WSD LOMSOMS=2/2/0" },
         { "ouwrwo", "S", "L=0/0/0 D0W WS!TSD(journal: no) 2 1WSD2WSD LOMSOMSOMS=3/3/0" },
         { "owrwddo", "R", "L=0/0/0 D0WSD 1 1WSD LR!(journal: no) LRR L=0/0/0" },
@@ -1024,7 +1038,8 @@ static void a_start_refuses_more_than_100000_segments(void **state)
 static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals(void **state)
 {
     for (uint64_t room = 29; room <= 30; room++) {
-        struct journal *j = open_plain(*state, (struct journal_options){ .segment_bytes_max = room }, NULL);
+        struct journal *j =
+            open_plain(*state, (struct journal_options){ .segment_bytes_max = room }, NULL);
         const uint64_t first = journal_rotate(j);
         struct journal_batch batch;
         struct err err;
@@ -1034,7 +1049,8 @@ static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_pro
         assert_true(journal_propose(j, 2, STR("b"), NULL, &err));
         const uint64_t ops = memfs_ops(*state);
         assert_false(journal_write(j, &batch, true, &err));
-        assert_int_equal(memfs_ops(*state), ops); /* what is recalled in time costs the disk nothing */
+        assert_int_equal(memfs_ops(*state),
+                         ops); /* what is recalled in time costs the disk nothing */
         journal_done(j, &batch);
         append(j, 1, "c");
         assert_int_equal(journal_rotate(j), first + (room == 30 ? 1 : 2));
@@ -1084,7 +1100,8 @@ static void a_segment_that_cannot_be_synced_at_a_start_is_told_of(void **state)
     log_set_fd(2);
     rewind(log);
     assert_true(fread(text, 1, sizeof text - 1, log) > 0 && fclose(log) == 0);
-    assert_non_null(strstr(text, "msg=\"A segment of the journal cannot be synced\" file=data/journal.1 err=\"sync: input/output error\"\n"));
+    assert_non_null(strstr(text, "msg=\"A segment of the journal cannot be synced\" "
+                                 "file=data/journal.1 err=\"sync: input/output error\"\n"));
     assert_null(strstr(text, "journal.0"));
 }
 
@@ -1094,12 +1111,15 @@ int main(void)
         cmocka_unit_test_setup_teardown(records_come_back_in_order, setup, teardown),
         cmocka_unit_test_setup_teardown(tickets_say_what_is_on_disk, setup, teardown),
         cmocka_unit_test_setup_teardown(a_torn_tail_is_cut_off_and_counted, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_changed_byte_costs_its_frame_or_the_rest_of_its_segment, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_changed_byte_costs_its_frame_or_the_rest_of_its_segment,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(rotation_and_drop_fold_the_journal, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_batch_for_a_dropped_segment_is_not_written, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_batch_for_a_dropped_segment_is_not_written, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(full_segments_make_room_for_new_ones, setup, teardown),
         cmocka_unit_test_setup_teardown(bounds_are_refused_and_lifted_by_writing, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_full_disk_leaves_nothing_damaged_and_heals, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_full_disk_leaves_nothing_damaged_and_heals, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_failed_sync_is_written_again, setup, teardown),
         cmocka_unit_test_setup_teardown(what_was_proposed_leaves_once, setup, teardown),
         cmocka_unit_test_setup_teardown(a_recalled_batch_leaves_no_trace, setup, teardown),
@@ -1110,22 +1130,33 @@ int main(void)
         cmocka_unit_test_setup_teardown(an_objection_of_the_replay_fails_the_open, setup, teardown),
         cmocka_unit_test_setup_teardown(segments_replay_in_numeric_order, setup, teardown),
         cmocka_unit_test_setup_teardown(a_warm_journal_allocates_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(owner_and_disk_thread_share_only_the_batch, setup, teardown),
+        cmocka_unit_test_setup_teardown(owner_and_disk_thread_share_only_the_batch, setup,
+                                        teardown),
         cmocka_unit_test(acknowledged_records_survive_a_crash_at_every_operation),
         cmocka_unit_test_setup_teardown(bounds_hold_to_the_byte, setup, teardown),
         cmocka_unit_test_setup_teardown(only_canonical_names_are_segments, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_a_start_has_read_outlasts_a_power_failure, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_batch_costs_a_write_and_a_sync_only_if_asked, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_somebody_touched_is_left_for_a_new_one, setup, teardown),
-        cmocka_unit_test_setup_teardown(failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_a_start_has_read_outlasts_a_power_failure, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_batch_costs_a_write_and_a_sync_only_if_asked, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_somebody_touched_is_left_for_a_new_one,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(a_dropped_segment_is_let_go_unsynced, setup, teardown),
         cmocka_unit_test(each_failure_of_the_disk_is_told_and_mended_by_the_next_write),
         cmocka_unit_test(a_start_refuses_more_than_100000_segments),
-        cmocka_unit_test_setup_teardown(what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals, setup, teardown),
-        cmocka_unit_test_setup_teardown(proposals_are_withdrawn_from_every_segment_that_waits, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_later_drop_of_less_brings_no_segment_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_synced_at_a_start_is_told_of, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(proposals_are_withdrawn_from_every_segment_that_waits,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_later_drop_of_less_brings_no_segment_back, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_synced_at_a_start_is_told_of,
+                                        setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,14 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
+#include "lib/alloc_count.h"
 #include "json/reader.h"
 #include "json/writer.h"
-#include "lib/alloc_count.h"
 
 #include <jansson.h>
 #include <math.h>
@@ -87,7 +87,8 @@ static bool skip_text(struct str text, struct err *err)
 static void a_walk_sees_what_is_there(void **state)
 {
     (void)state;
-    const struct str text = STR(" { \"a\" : [ 1 , -2.5e3, true, false, null, \"x\" ] ,\"b\":{},\"c\":[] } \n");
+    const struct str text =
+        STR(" { \"a\" : [ 1 , -2.5e3, true, false, null, \"x\" ] ,\"b\":{},\"c\":[] } \n");
     struct buf out = { 0 };
     struct err err;
     assert_true(copy_text(text, &out, &err));
@@ -108,7 +109,8 @@ static void strings_unescape_as_in_go(void **state)
         { STR_INIT("\"\\ud83d\\ude00\""), STR_INIT("\xf0\x9f\x98\x80") },
         { STR_INIT("\"\\ud83d\""), STR_INIT("\xef\xbf\xbd") },
         { STR_INIT("\"\\ud83dx\""), STR_INIT("\xef\xbf\xbdx") },
-        { STR_INIT("\"\\ud83d\\u0041\""), STR_INIT("\xef\xbf\xbd" "A") },
+        { STR_INIT("\"\\ud83d\\u0041\""), STR_INIT("\xef\xbf\xbd"
+                                                   "A") },
         { STR_INIT("\"\\ude00\\ud83d\""), STR_INIT("\xef\xbf\xbd\xef\xbf\xbd") },
         { STR_INIT("\"\\ud83d\\ud83d\\ude00\""), STR_INIT("\xef\xbf\xbd\xf0\x9f\x98\x80") },
         { STR_INIT("\"a\xff\xe2\x98z\""), STR_INIT("a\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbdz") },
@@ -176,10 +178,13 @@ static void broken_texts_are_worded_as_in_go(void **state)
         { STR_INIT(""), "unexpected end of JSON input", 1, 1 },
         { STR_INIT("  "), "unexpected end of JSON input", 1, 3 },
         { STR_INIT("{"), "unexpected end of JSON input", 1, 2 },
-        { STR_INIT("{\n\"a\":1,}"), "invalid character '}' looking for beginning of object key string", 2, 7 },
-        { STR_INIT("{a:1}"), "invalid character 'a' looking for beginning of object key string", 1, 2 },
+        { STR_INIT("{\n\"a\":1,}"),
+          "invalid character '}' looking for beginning of object key string", 2, 7 },
+        { STR_INIT("{a:1}"), "invalid character 'a' looking for beginning of object key string", 1,
+          2 },
         { STR_INIT("{\"a\" 1}"), "invalid character '1' after object key", 1, 6 },
-        { STR_INIT("{\"a\":1 \"b\":2}"), "invalid character '\"' after object key:value pair", 1, 8 },
+        { STR_INIT("{\"a\":1 \"b\":2}"), "invalid character '\"' after object key:value pair", 1,
+          8 },
         { STR_INIT("[1 2]"), "invalid character '2' after array element", 1, 4 },
         { STR_INIT("[1,]"), "invalid character ']' looking for beginning of value", 1, 4 },
         { STR_INIT("[1}"), "invalid character '}' after array element", 1, 3 },
@@ -198,7 +203,8 @@ static void broken_texts_are_worded_as_in_go(void **state)
         { STR_INIT("\"a\nb\""), "invalid character '\\n' in string literal", 1, 3 },
         { STR_INIT("\"0123456\x01\""), "invalid character '\\x01' in string literal", 1, 9 },
         { STR_INIT("\"\\q\""), "invalid character 'q' in string escape code", 1, 3 },
-        { STR_INIT("\"\\u12g4\""), "invalid character 'g' in \\u hexadecimal character escape", 1, 6 },
+        { STR_INIT("\"\\u12g4\""), "invalid character 'g' in \\u hexadecimal character escape", 1,
+          6 },
         { STR_INIT("\"abc"), "unexpected end of JSON input", 1, 5 },
         { STR_INIT("\"abc\\"), "invalid character ' ' in string escape code", 1, 6 },
         { STR_INIT("{\"a\":1,"), "unexpected end of JSON input", 1, 8 },
@@ -225,7 +231,9 @@ static void a_wrong_type_names_its_path(void **state)
     struct json_reader r;
     struct err err;
     struct str key, s;
-    json_reader_init(&r, STR("{\"n\":[{\"x\":\"a,]\"}],\"alerts\":[{\"labels\":{}},\n{\"q\":1,\"labels\":{\"a\":5}}]}"),
+    json_reader_init(&r,
+                     STR("{\"n\":[{\"x\":\"a,]\"}],\"alerts\":[{\"labels\":{}},\n{\"q\":1,"
+                         "\"labels\":{\"a\":5}}]}"),
                      &arena);
     assert_true(jr_object(&r));
     assert_true(jr_member(&r, &key));
@@ -332,8 +340,8 @@ static void raw_values_are_their_bytes(void **state)
 /* Where jansson is stricter than Go: lone surrogates, numbers too large, bytes that are no UTF-8. */
 static bool only_jansson_objects(const char *text)
 {
-    return strstr(text, "\\u") || strstr(text, "surrogate") || strstr(text, "overflow") || strstr(text, "too big") ||
-           strstr(text, "UTF-8");
+    return strstr(text, "\\u") || strstr(text, "surrogate") || strstr(text, "overflow") ||
+           strstr(text, "too big") || strstr(text, "UTF-8");
 }
 
 /* jansson as judge: texts made by cutting and changing good ones. */
@@ -341,7 +349,8 @@ static void agrees_with_jansson(void **state)
 {
     (void)state;
     static const char *const seeds[] = {
-        "{\"alerts\":[{\"labels\":{\"a\":\"b\",\"c\":\"d\\n\"},\"n\":-1.5e+3,\"t\":true,\"z\":null}],\"x\":[[],{},0]}",
+        "{\"alerts\":[{\"labels\":{\"a\":\"b\",\"c\":\"d\\n\"},\"n\":-1.5e+3,\"t\":true,\"z\":null}"
+        "],\"x\":[[],{},0]}",
         "[\"\\u00e9\\ud83d\\ude00\", 1e5, -0, 0.25, false, {\"k\":{\"k\":[1,2,3]}}]",
         "\"just a string with \\\"quotes\\\" and \\\\ slashes\"",
     };
@@ -471,7 +480,8 @@ static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
 {
     (void)state;
     static const char *const texts[] = { "null", "false", "-1", "\"\\u00e9\"", "[]", "{}" };
-    static const char *const names[] = { "null", "a boolean", "a number", "a string", "an array", "an object", "a number" };
+    static const char *const names[] = { "null",     "a boolean", "a number", "a string",
+                                         "an array", "an object", "a number" };
     struct arena a;
     struct json_reader r;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -482,7 +492,9 @@ static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
             json_reader_init(&r, str_c(texts[t]), &a);
             assert_int_equal(read_as(&r, kind), fits);
             assert_int_equal(jr_finish(&r, &err), fits);
-            assert_string_equal(err.text, fits ? "" : arena_printf(&a, "expected %s, got %s", names[kind], names[t]).p);
+            assert_string_equal(
+                err.text,
+                fits ? "" : arena_printf(&a, "expected %s, got %s", names[kind], names[t]).p);
             for (size_t n = 0; fits && n < strlen(texts[t]); n++) {
                 json_reader_init(&r, str_of(texts[t], n), &a);
                 assert_int_equal(read_as(&r, kind), n == 1 && (kind == 4 || kind == 5));
@@ -497,7 +509,8 @@ static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
 static void nothing_is_read_past_the_end_of_a_text(void **state)
 {
     (void)state;
-    const struct str whole = STR("{ \"a long key, in words\"\t:\r\n[-10.25E-10, true, \"\\ud83d\\ude00\xc3\xa9\\n\", 0, null] }");
+    const struct str whole = STR("{ \"a long key, in words\"\t:\r\n[-10.25E-10, true, "
+                                 "\"\\ud83d\\ude00\xc3\xa9\\n\", 0, null] }");
     for (size_t n = 1; n <= whole.n; n++) {
         struct buf out = { 0 };
         struct err err = { 0 };
@@ -513,11 +526,16 @@ static void only_a_high_surrogate_and_a_low_one_are_a_pair(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
-        { "\\ud7ff\\ue000", "\xed\x9f\xbf\xee\x80\x80" },    { "\\ud800\\udc00", "\xf0\x90\x80\x80" },
-        { "\\uDBFF\\uDFFF", "\xf4\x8f\xbf\xbf" },            { "\\udc00\\udc00", "\xef\xbf\xbd\xef\xbf\xbd" },
-        { "\\ud800\\udbff", "\xef\xbf\xbd\xef\xbf\xbd" },    { "\\ud800\\ue000", "\xef\xbf\xbd\xee\x80\x80" },
-        { "\\udfff", "\xef\xbf\xbd" },                       { "\\ud800\\/dc00", "\xef\xbf\xbd/dc00" },
-        { "\\ud800xudc00", "\xef\xbf\xbdxudc00" },           { "\x80\x80\x80", "\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd" },
+        { "\\ud7ff\\ue000", "\xed\x9f\xbf\xee\x80\x80" },
+        { "\\ud800\\udc00", "\xf0\x90\x80\x80" },
+        { "\\uDBFF\\uDFFF", "\xf4\x8f\xbf\xbf" },
+        { "\\udc00\\udc00", "\xef\xbf\xbd\xef\xbf\xbd" },
+        { "\\ud800\\udbff", "\xef\xbf\xbd\xef\xbf\xbd" },
+        { "\\ud800\\ue000", "\xef\xbf\xbd\xee\x80\x80" },
+        { "\\udfff", "\xef\xbf\xbd" },
+        { "\\ud800\\/dc00", "\xef\xbf\xbd/dc00" },
+        { "\\ud800xudc00", "\xef\xbf\xbdxudc00" },
+        { "\x80\x80\x80", "\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct buf text = { 0 }, out = { 0 };

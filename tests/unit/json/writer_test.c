@@ -1,11 +1,11 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
-#include "json/writer.h"
 #include "lib/alloc_count.h"
+#include "json/writer.h"
 
 #include <jansson.h>
 #include <math.h>
@@ -35,8 +35,10 @@ static void commas_come_by_themselves(void **state)
     jw_key(&w, STR("z"));
     jw_bool(&w, false);
     jw_object_end(&w);
-    assert_string_equal(out.p, "{\"a\":\"b\",\"list\":[-9223372036854775808,18446744073709551615,0.5,true,null,[],{},"
-                               "{\"r\":1}],\"z\":false}");
+    assert_string_equal(
+        out.p,
+        "{\"a\":\"b\",\"list\":[-9223372036854775808,18446744073709551615,0.5,true,null,[],{},"
+        "{\"r\":1}],\"z\":false}");
     buf_deinit(&out);
 }
 
@@ -51,7 +53,8 @@ static void strings_escape_as_in_go(void **state)
         { STR_INIT("\b\f\n\r\t"), "\\b\\f\\n\\r\\t", "\\b\\f\\n\\r\\t" },
         { STR_INIT("\0\x1f\x7f"), "\\u0000\\u001f\x7f", "\\u0000\\u001f\x7f" },
         { STR_INIT("<a>&"), "\\u003ca\\u003e\\u0026", "<a>&" },
-        { STR_INIT("\xe2\x80\xa8\xe2\x80\xa9\xe2\x80\xaa"), "\\u2028\\u2029\xe2\x80\xaa", "\\u2028\\u2029\xe2\x80\xaa" },
+        { STR_INIT("\xe2\x80\xa8\xe2\x80\xa9\xe2\x80\xaa"), "\\u2028\\u2029\xe2\x80\xaa",
+          "\\u2028\\u2029\xe2\x80\xaa" },
         { STR_INIT("é\xff\xe2\x98"), "é\\ufffd\\ufffd\\ufffd", "é\\ufffd\\ufffd\\ufffd" },
         { STR_INIT("😀\xef\xbf\xbd"), "😀\xef\xbf\xbd", "😀\xef\xbf\xbd" },
         { STR_INIT(""), "", "" },
@@ -118,8 +121,11 @@ static void a_byte_is_judged_alike_at_every_place(void **state)
 static void a_pair_reads_as_its_key_and_its_string(void **state)
 {
     (void)state;
-    static const struct str texts[] = { STR_INIT(""), STR_INIT("plain"), STR_INIT("long enough for more words"),
-                                        STR_INIT("<html>"), STR_INIT("a\"b"), STR_INIT("é"), { NULL, 0 } };
+    static const struct str texts[] = {
+        STR_INIT(""),       STR_INIT("plain"), STR_INIT("long enough for more words"),
+        STR_INIT("<html>"), STR_INIT("a\"b"),  STR_INIT("é"),
+        { NULL, 0 }
+    };
     struct buf pair = { 0 }, parts = { 0 };
     struct json_writer w, v;
     json_writer_init(&w, &pair);
@@ -187,7 +193,8 @@ static void a_key_comes_with_any_kind_of_value(void **state)
     jw_key_array(&w, STR("a"));
     jw_array_end(&w);
     jw_object_end(&w);
-    assert_string_equal(out.p, "{\"i\":-1,\"u\":18446744073709551615,\"o\":{\"f\":0.5,\"b\":true},\"a\":[]}");
+    assert_string_equal(
+        out.p, "{\"i\":-1,\"u\":18446744073709551615,\"o\":{\"f\":0.5,\"b\":true},\"a\":[]}");
     buf_deinit(&out);
 }
 
@@ -197,7 +204,9 @@ static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
     static const struct {
         double v;
         const char *error;
-    } rows[] = { { NAN, "json: unsupported value: NaN" }, { INFINITY, "json: unsupported value: +Inf" }, { -INFINITY, "json: unsupported value: -Inf" } };
+    } rows[] = { { NAN, "json: unsupported value: NaN" },
+                 { INFINITY, "json: unsupported value: +Inf" },
+                 { -INFINITY, "json: unsupported value: -Inf" } };
     struct buf out = { 0 };
     struct json_writer w;
     struct err err = { 0 };

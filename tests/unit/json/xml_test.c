@@ -31,7 +31,8 @@ static void elements_become_texts_objects_and_arrays(void **state)
     (void)state;
     as_json("<a>x &amp; y</a>", "\"x & y\"");
     as_json("<a xmlns='u'><b/><n:c xmlns:n='v'>1</n:c></a>", "{\"b\":\"\",\"c\":\"1\"}");
-    as_json("<a><i>1</i><i><x>2</x></i><i>3</i><j>4</j></a>", "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
+    as_json("<a><i>1</i><i><x>2</x></i><i>3</i><j>4</j></a>",
+            "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
 }
 
 static void what_grows_without_bound_is_refused(void **state)
@@ -48,8 +49,8 @@ static void what_grows_without_bound_is_refused(void **state)
     buf_reset(&deep);
     buf_c(&deep, "<!DOCTYPE a [<!ENTITY e0 \"laughs\">");
     for (int i = 1; i < 10; i++)
-        buf_printf(&deep, "<!ENTITY e%d \"&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;\">", i, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1,
-                   i - 1, i - 1, i - 1);
+        buf_printf(&deep, "<!ENTITY e%d \"&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;&e%d;\">", i,
+                   i - 1, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1, i - 1);
     buf_c(&deep, "]><a>&e9;</a>");
     assert_null(xml_parse(&a, buf_view(&deep), &err));
     buf_deinit(&deep);
@@ -62,10 +63,12 @@ static void an_element_has_its_text_its_source_and_one_attribute(void **state)
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    const struct xml_node *top = xml_parse(&a, STR("<a>1<b x='enabled' y='2' enabled='yes'>&lt;<c/></b>2<d>3</d><d>4</d></a>"), &err);
+    const struct xml_node *top = xml_parse(
+        &a, STR("<a>1<b x='enabled' y='2' enabled='yes'>&lt;<c/></b>2<d>3</d><d>4</d></a>"), &err);
     const struct xml_node *b = xml_child(top, "b");
     assert_true(str_eq(top->text, STR("12")) && top->enabled.n == 0);
-    assert_true(str_eq(b->text, STR("<")) && str_eq(b->inner, STR("&lt;<c/>")) && str_eq(b->enabled, STR("yes")));
+    assert_true(str_eq(b->text, STR("<")) && str_eq(b->inner, STR("&lt;<c/>")) &&
+                str_eq(b->enabled, STR("yes")));
     assert_int_equal(xml_child(b, "c")->inner.n, 0);
     assert_true(str_eq(xml_text(top, "d"), STR("3")));
     assert_int_equal(xml_text(top, "c").n + xml_text(NULL, "c").n, 0);

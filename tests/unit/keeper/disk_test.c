@@ -3,9 +3,12 @@
 
 #include "keeper/keeper_int.h"
 
-#define FAILED  "ERROR Writing the journal failed; alerts are kept in memory, silences are refused err="
-#define FULL    "journal: write: no space left on device"
-#define STALLS  "WARN The disk does not answer; silences wait for it, and are refused if it takes long seconds="
+#define FAILED                                                                                     \
+    "ERROR Writing the journal failed; alerts are kept in memory, silences are refused err="
+#define FULL "journal: write: no space left on device"
+#define STALLS                                                                                     \
+    "WARN The disk does not answer; silences wait for it, and are refused if it takes long "       \
+    "seconds="
 #define WELL    "INFO The journal is written again waiting_bytes="
 #define CREATED "created; broadcast sil; ok"
 
@@ -35,7 +38,8 @@ static void an_alert_is_answered_when_written_and_synced_a_second_later(void **s
     put_alert(&w, "A", HOUR_MS);
     EXPECT(&w, "@0 alert A fires; write(whole)");
     run(&w, 31000, true);
-    EXPECT(&w, "@0 ok; @1000 sync; @15000 write(saved); @16000 sync; @30000 write(saved); @31000 sync");
+    EXPECT(&w,
+           "@0 ok; @1000 sync; @15000 write(saved); @16000 sync; @30000 write(saved); @31000 sync");
     assert_int_equal(w.steps, 5);
     memfs_crash(w.disk, NULL);
     restart(&w, 0);
@@ -126,7 +130,8 @@ static void a_full_disk_is_told_once_and_tried_each_second_with_as_much_as_it_re
     leave_room(&w, 50); /* less would fit */
     ask_silence(&w, STR_EMPTY, 0);
     run(&w, 2500, true);
-    EXPECT(&w, "@0 commit(silence); " FAILED FULL "; refused: " FULL "; @1000 commit(trial); @2000 commit(trial)");
+    EXPECT(&w, "@0 commit(silence); " FAILED FULL "; refused: " FULL
+               "; @1000 commit(trial); @2000 commit(trial)");
     expect_trouble(&w, "the disk does not take what is written: " FULL);
     assert_int_equal(counter_get(&keeper_stats(w.k)->failures), 3);
     put_alert(&w, "A", HOUR_MS);
@@ -163,7 +168,8 @@ static void a_command_behind_a_batch_that_fails_has_its_own_try(void **state)
     struct world w;
     begin(&w);
     memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_write_at = 1 });
-    const struct question *first = ask_silence(&w, STR_EMPTY, 0), *second = ask_silence(&w, STR_EMPTY, 0);
+    const struct question *first = ask_silence(&w, STR_EMPTY, 0),
+                          *second = ask_silence(&w, STR_EMPTY, 0);
     const struct question *alert = ask_alerts(&w, alert_of(&w, "A", HOUR_MS), 1);
     run_job(&w);
     assert_int_equal(w.answers, 2);
@@ -186,7 +192,8 @@ static void a_sync_that_fails_is_trouble_until_a_snapshot_has_everything(void **
     memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_sync_at = 1 });
     run(&w, 10000, true);
     EXPECT(&w, "@1000 sync; " FAILED
-               "journal: sync: input/output error; @2000 commit(trial); @3000 commit(trial); " WELL "0; snapshot");
+               "journal: sync: input/output error; @2000 commit(trial); @3000 commit(trial); " WELL
+               "0; snapshot");
     memfs_crash(w.disk, NULL);
     restart(&w, 0);
     assert_int_equal(alerts_count(&w), 1);
@@ -205,8 +212,8 @@ static void nobody_waits_longer_than_four_seconds_for_a_disk_that_hangs(void **s
     ask_silence(&w, STR_EMPTY, 0);
     forget(&w);
     run(&w, 3501, false);
-    EXPECT(&w, "@1000 " STALLS
-               "1; @4000 refused: the disk has not answered for 4 s; ok; refused: the disk has not answered for 4 s");
+    EXPECT(&w, "@1000 " STALLS "1; @4000 refused: the disk has not answered for 4 s; ok; refused: "
+                               "the disk has not answered for 4 s");
     assert_int_equal(q->err.code, ERR_IO);
     expect_trouble(&w, "the disk does not answer");
     assert_true(stalled_seconds(&w) == 4.5);
@@ -233,7 +240,8 @@ static void a_slow_disk_is_told_of_and_refuses_nobody(void **state)
     run(&w, 2500, false);
     assert_int_equal(deadline(&w), 2750);
     run(&w, 5000, true);
-    EXPECT(&w, "@0 commit(silence); @1000 " STALLS "1; @2500 INFO The disk answers again seconds=2.5; " CREATED);
+    EXPECT(&w, "@0 commit(silence); @1000 " STALLS
+               "1; @2500 INFO The disk answers again seconds=2.5; " CREATED);
     expect_trouble(&w, "");
     end(&w);
 }
@@ -286,8 +294,10 @@ static void who_waits_behind_another_command_counts_from_when_it_asked(void **st
     run_job(&w);
     forget(&w);
     run(&w, 4000, false);
-    EXPECT(&w,
-           "@1900 " STALLS "1; @4150 refused: the disk has not answered for 3 s; refused: the disk does not answer");
+    EXPECT(
+        &w,
+        "@1900 " STALLS
+        "1; @4150 refused: the disk has not answered for 3 s; refused: the disk does not answer");
     end(&w);
 }
 
@@ -306,8 +316,10 @@ static void what_a_disk_in_trouble_is_kept_is_bounded_and_a_snapshot_has_the_res
         hear(&w, "nfl", peer_entries(&w, 1, 5, 0));
         forget(&w);
         run(&w, 2, true);
-        EXPECT(&w, less ? "@1000 INFO The disk answers again seconds=1; " WELL "49; snapshot; @1002 write(nflog)"
-                        : "@1000 INFO The disk answers again seconds=1; " WELL "98; snapshot; @1002 write(nflog*2)");
+        EXPECT(&w, less ? "@1000 INFO The disk answers again seconds=1; " WELL
+                          "49; snapshot; @1002 write(nflog)"
+                        : "@1000 INFO The disk answers again seconds=1; " WELL
+                          "98; snapshot; @1002 write(nflog*2)");
         restart(&w, 0);
         assert_int_equal(nflog_count(keeper_nflog(w.k)), 6);
         end(&w);
@@ -372,11 +384,13 @@ static void a_refused_silence_leaves_no_trace(void **state)
     assert_int_equal(count(&w) + w.broadcasts, 0);
     assert_true(keeper_trouble(w.k).n > 0);
     run(&w, 5000, true);
-    assert_string_equal(w.lines.p, "Writing the journal failed; alerts are kept in memory, silences are refused\n");
+    assert_string_equal(
+        w.lines.p, "Writing the journal failed; alerts are kept in memory, silences are refused\n");
     memfs_set_faults(w.disk, NULL);
     run(&w, 3000, true);
     assert_int_equal(keeper_trouble(w.k).n, 0);
-    assert_true(str_ends(buf_view(&w.lines), STR("silences are refused\nThe journal is written again\n")));
+    assert_true(
+        str_ends(buf_view(&w.lines), STR("silences are refused\nThe journal is written again\n")));
     struct keeper *next;
     keeper_free(w.k);
     assert_true(open_keeper(&w, &next, &err));
@@ -440,22 +454,25 @@ static bool pass_over(void *arg, uint8_t type, struct str payload, struct err *e
 }
 
 /* The journal's own bound is 256 MiB; this keeper gets one with less. */
-static void a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot(void **state)
+static void a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot(
+    void **state)
 {
     (void)state;
     struct world w;
     struct err err;
     begin_alone(&w);
     journal_close(w.k->journal);
-    assert_true(journal_open(&w.k->journal, memfs_fs(w.disk), STR("data"), &(struct journal_options){ .buffer_bytes_max = 60 },
-                             pass_over, NULL, &(struct journal_stats){ 0 }, &err));
+    assert_true(journal_open(&w.k->journal, memfs_fs(w.disk), STR("data"),
+                             &(struct journal_options){ .buffer_bytes_max = 60 }, pass_over, NULL,
+                             &(struct journal_stats){ 0 }, &err));
     hear(&w, "nfl", peer_entries(&w, 0, 3, 0));
     put_alert(&w, "A", HOUR_MS);
     assert_int_equal(ask_silence(&w, STR_EMPTY, 0)->err.code, ERR_IO);
     run(&w, 10, true);
 #define NO_MORE "journal: 49 bytes wait for the disk, no more are taken"
-    EXPECT(&w, "@0 ERROR The journal takes no more records; what is not on disk would be lost with the process err=" NO_MORE
-               "; write(nflog); alert A fires; ok; refused: " NO_MORE "; " WELL "0; snapshot");
+    EXPECT(&w, "@0 ERROR The journal takes no more records; what is not on disk would be lost with "
+               "the process err=" NO_MORE "; write(nflog); alert A fires; ok; refused: " NO_MORE
+               "; " WELL "0; snapshot");
     restart(&w, 0);
     assert_true(nflog_count(keeper_nflog(w.k)) == 3 && alerts_count(&w) == 1 && count(&w) == 0);
     end(&w);
@@ -521,7 +538,8 @@ int main(void)
         cmocka_unit_test(a_node_without_alerts_is_not_woken),
         cmocka_unit_test(a_command_syncs_what_was_written_before_it),
         cmocka_unit_test(what_nobody_waits_for_is_gathered_for_two_milliseconds),
-        cmocka_unit_test(a_batch_waits_for_as_many_commands_as_the_last_answered_if_those_were_four),
+        cmocka_unit_test(
+            a_batch_waits_for_as_many_commands_as_the_last_answered_if_those_were_four),
         cmocka_unit_test(a_full_disk_is_told_once_and_tried_each_second_with_as_much_as_it_refused),
         cmocka_unit_test(a_trial_has_64_kib_at_most),
         cmocka_unit_test(a_command_behind_a_batch_that_fails_has_its_own_try),
@@ -537,7 +555,8 @@ int main(void)
         cmocka_unit_test(a_refused_silence_leaves_no_trace),
         cmocka_unit_test(every_segment_that_holds_a_command_is_synced),
         cmocka_unit_test(a_folder_that_somebody_touched_is_filled_again),
-        cmocka_unit_test(a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot),
+        cmocka_unit_test(
+            a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot),
         cmocka_unit_test(a_disk_that_fails_and_then_hangs_is_in_trouble_until_both_are_over),
         cmocka_unit_test(a_sync_that_hangs_is_not_asked_for_twice_and_keeps_nobody_waiting),
         cmocka_unit_test(what_was_given_up_on_is_not_written_when_the_disk_is_back),

@@ -73,10 +73,12 @@ static void what_a_peer_says_of_alerts_is_written_if_it_is_newer_and_not_passed_
     merge_alert(&w, ran_out);
     run(&w, 10, true);
     struct dispatch_alert times[] = { { .times = { 7, wall_at(HOUR_MS), now(&w).wall } },
-                                      { .times = { slot_of(&w, "A")->fp, wall_at(HOUR_MS + 1), now(&w).wall } } };
+                                      { .times = { slot_of(&w, "A")->fp, wall_at(HOUR_MS + 1),
+                                                   now(&w).wall } } };
     keeper_merge_alerts(w.k, now(&w), times, 2);
     end_turn(&w);
-    EXPECT(&w, "@0 alert A fires; write(whole); @20 alert B ended 5; write(whole); @30 write(times)");
+    EXPECT(&w,
+           "@0 alert A fires; write(whole); @20 alert B ended 5; write(whole); @30 write(times)");
     assert_true(times[0].change == ALERT_UNKNOWN && times[1].change == ALERT_RESENT);
     end(&w);
 }
@@ -154,7 +156,8 @@ static void peer_says(struct world *w, size_t n, int64_t ends_ms)
     struct alert_record record;
     struct err err;
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct alert_voice){ labels_fingerprint(specs[i].labels), THEIRS, wire_time_to_ms(specs[i].ends_at) };
+        v[i] = (struct alert_voice){ labels_fingerprint(specs[i].labels), THEIRS,
+                                     wire_time_to_ms(specs[i].ends_at) };
     alert_record_write_voices(&bytes, v, n);
     assert_true(alert_record_parse(&w->arena, buf_view(&bytes), &record, &err));
     keeper_hear_voices(w->k, now(w), &record);
@@ -189,13 +192,17 @@ static void peers_hear_once_that_a_voice_begins(void **state)
     end(&w);
 }
 
-static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange(void **state)
+static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange(
+    void **state)
 {
     (void)state;
     static const struct {
         int64_t ours_ms, theirs_ms;
         size_t firing;
-    } rows[] = { { 12000, 20000, VOICED }, { 12000, 16000, 0 }, { ALERT_SYNC_INTERVAL_MS + 1000, 20000, 0 }, { -1, 20000, 0 } };
+    } rows[] = { { 12000, 20000, VOICED },
+                 { 12000, 16000, 0 },
+                 { ALERT_SYNC_INTERVAL_MS + 1000, 20000, 0 },
+                 { -1, 20000, 0 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         begin(&w);
@@ -249,7 +256,8 @@ static void alerts_end_with_their_last_voice_or_its_node_and_peers_are_told(void
         assert_int_equal(firing(&w), 0);
         assert_int_equal(w.broadcasts, 2);
         expect_news(&w, 1, 0);
-        assert_true(str_ends(buf_view(&w.trace), STR("alert 500 ended 20; broadcast tocsin.alert; write(whole*501)")));
+        assert_true(str_ends(buf_view(&w.trace),
+                             STR("alert 500 ended 20; broadcast tocsin.alert; write(whole*501)")));
         end(&w);
     }
 }
@@ -296,7 +304,9 @@ static void what_the_dispatcher_did_is_noted_once(void **state)
     run(&w, 10, true);
     EXPECT(&w, "@330000 attempt of 1; write(saved); @330002 write(nflog timers told)");
     put_alert(&w, "B", 100000);
-    EXPECT(&w, "@330009 attempt of 1; alert B fires; write(timers whole)"); /* it began more than a group_wait ago */
+    EXPECT(
+        &w,
+        "@330009 attempt of 1; alert B fires; write(timers whole)"); /* it began more than a group_wait ago */
     end(&w);
 }
 
@@ -390,7 +400,9 @@ static void a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot(void *
     assert_int_equal(ask_silence(&w, STR_EMPTY, 0)->err.code, ERR_UNAVAILABLE);
     put_alert(&w, "A", HOUR_MS);
     run(&w, 0, false);
-    EXPECT(&w, "@0 refused: the server is shutting down; refused: the server is shutting down; snapshot");
+    EXPECT(
+        &w,
+        "@0 refused: the server is shutting down; refused: the server is shutting down; snapshot");
     assert_false(keeper_is_done(w.k));
     run_job(&w);
     assert_true(keeper_is_done(w.k));
@@ -459,7 +471,8 @@ static void effects_that_were_not_taken_yet_are_not_noted_again_and_go_with_a_re
     w.attempt = 0;
     run(&w, 10, true);
     forget(&w);
-    keeper_feed(w.k, now(&w), &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
+    keeper_feed(w.k, now(&w),
+                &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
     keeper_feed(w.k, now(&w), NULL);
     end_turn(&w);
     EXPECT(&w, "@30010 write(nflog timers)");
@@ -477,7 +490,8 @@ int main(void)
         cmocka_unit_test(any_number_of_alerts_is_taken_in_slices),
         cmocka_unit_test(news_for_the_peers_are_cut_after_256_kib),
         cmocka_unit_test(peers_hear_once_that_a_voice_begins),
-        cmocka_unit_test(a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange),
+        cmocka_unit_test(
+            a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange),
         cmocka_unit_test(an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing),
         cmocka_unit_test(alerts_end_with_their_last_voice_or_its_node_and_peers_are_told),
         cmocka_unit_test(an_end_is_newer_than_what_a_clock_that_is_ahead_wrote),

@@ -3,7 +3,9 @@
 
 #include "gossip/gossip.h"
 
-#define AHEAD "WARN A peer's clock is ahead of this one, or this one is behind; run NTP on all replicas seconds="
+#define AHEAD                                                                                      \
+    "WARN A peer's clock is ahead of this one, or this one is behind; run NTP on all replicas "    \
+    "seconds="
 #define AGREE "INFO The clocks of the replicas agree again minutes=10"
 
 static size_t entries(struct world *w)
@@ -123,8 +125,8 @@ static void claims_go_to_the_dispatcher_as_far_as_they_can_be_read(void **state)
     configure(&w, 2);
     const struct counter *heard = &dispatch_notify_stats(keeper_dispatch(w.k))->claims_heard;
     for (uint64_t key = 1; key <= 3; key++)
-        assert_true(
-            claim_batch_add(&batch, &(struct claim_message){ .kind = CLAIM_FAIL, .key = key, .holder = STR("b") }));
+        assert_true(claim_batch_add(
+            &batch, &(struct claim_message){ .kind = CLAIM_FAIL, .key = key, .holder = STR("b") }));
     hear(&w, "other", buf_view(&batch.bytes));
     hear(&w, CLAIMS_MESH_KEY, buf_view(&batch.bytes));
     assert_int_equal(counter_get(heard), 3);
@@ -146,7 +148,8 @@ static double ahead_seconds(struct world *w)
 
 static bool is_active(struct world *w, struct str id)
 {
-    return silence_state_at(silence_store_get(keeper_silences(w->k), id), now(w).wall) == SILENCE_ACTIVE;
+    return silence_state_at(silence_store_get(keeper_silences(w->k), id), now(w).wall) ==
+           SILENCE_ACTIVE;
 }
 
 static void every_kind_of_record_tells_of_a_clock_that_is_five_seconds_ahead(void **state)
@@ -162,15 +165,18 @@ static void every_kind_of_record_tells_of_a_clock_that_is_five_seconds_ahead(voi
                 merge_alert(&w, spec);
             else
                 hear(&w, kind == 1 ? "sil" : "nfl",
-                     kind == 1 ? peer_silences(&w, 1, ahead_ms, 60000, 1) : peer_entries(&w, 0, 1, ahead_ms));
+                     kind == 1 ? peer_silences(&w, 1, ahead_ms, 60000, 1)
+                               : peer_entries(&w, 0, 1, ahead_ms));
             assert_true(ahead_seconds(&w) == (ahead_ms == KEEPER_SKEW_MS ? 5 : 0));
-            assert_int_equal(str_contains(buf_view(&w.trace), STR(AHEAD "5")), ahead_ms == KEEPER_SKEW_MS);
+            assert_int_equal(str_contains(buf_view(&w.trace), STR(AHEAD "5")),
+                             ahead_ms == KEEPER_SKEW_MS);
         }
         end(&w);
     }
 }
 
-static void a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_it_was_last_seen(void **state)
+static void a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_it_was_last_seen(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -184,8 +190,11 @@ static void a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_i
     hear(&w, "nfl", peer_entries(&w, 2, 1, 6000));
     assert_true(ahead_seconds(&w) == 9);
     run(&w, 700000, true);
-    EXPECT(&w, "@0 " AHEAD "7.5; write(nflog); @1000 sync; @2000 write(nflog); @3000 sync; @4000 write(nflog); @5000 "
-                           "sync; @604000 " AGREE);
+    EXPECT(
+        &w,
+        "@0 " AHEAD
+        "7.5; write(nflog); @1000 sync; @2000 write(nflog); @3000 sync; @4000 write(nflog); @5000 "
+        "sync; @604000 " AGREE);
     assert_true(ahead_seconds(&w) == 0);
     assert_int_equal(deadline(&w), INHIBIT_GC_INTERVAL_MS);
     end(&w);
@@ -236,7 +245,8 @@ int main(void)
         cmocka_unit_test(peers_count_as_heard_when_what_they_said_is_merged),
         cmocka_unit_test(claims_go_to_the_dispatcher_as_far_as_they_can_be_read),
         cmocka_unit_test(every_kind_of_record_tells_of_a_clock_that_is_five_seconds_ahead),
-        cmocka_unit_test(a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_it_was_last_seen),
+        cmocka_unit_test(
+            a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_it_was_last_seen),
         cmocka_unit_test(a_silence_that_has_begun_by_a_peers_clock_has_begun_here),
         cmocka_unit_test(a_clock_that_is_more_than_ten_minutes_ahead_is_not_heeded),
     };

@@ -4,8 +4,9 @@
 #include "wire/crc.h"
 
 #define LEFT_OUT "WARN A record of the journal is left out of="
-#define DAMAGED                                                                                                        \
-    "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas snapshot="
+#define DAMAGED                                                                                    \
+    "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other " \
+    "replicas snapshot="
 
 /* From the journal alone, or from the snapshot alone. */
 static void restart_from(struct world *w, bool snapshot, int64_t down_ms)
@@ -45,7 +46,8 @@ static void alerts_come_back_with_the_times_of_their_last_resend(void **state)
     }
 }
 
-static void what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart(void **state)
+static void what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart(
+    void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
@@ -73,7 +75,8 @@ static void a_start_is_a_sign_of_life(void **state)
     keeper_stop(w.k, now(&w));
     run(&w, 0, true);
     struct buf old = { 0 }, record = { 0 };
-    alert_record_write_saved(&record, wall_at(1000)); /* an earlier one that is read later does not count */
+    alert_record_write_saved(&record,
+                             wall_at(1000)); /* an earlier one that is read later does not count */
     frame(&old, 3, buf_view(&record));
     memfs_put(w.disk, STR("data/journal.5"), buf_view(&old));
     restart(&w, 1000);
@@ -114,7 +117,8 @@ static void groups_keep_their_timers_and_an_end_that_was_told_makes_no_group(voi
     }
 }
 
-static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over(void **state)
+static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -151,11 +155,13 @@ static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(vo
         start(&w);
         EXPECT(&w,
                silences
-                   ? "@0 " DAMAGED "silences records=2 kept=data//silences.damaged err=silence: damaged message"
-                   : "@0 " DAMAGED
-                     "notification log records=2 kept=data//nflog.damaged err=notification log entry: damaged message");
+                   ? "@0 " DAMAGED
+                     "silences records=2 kept=data//silences.damaged err=silence: damaged message"
+                   : "@0 " DAMAGED "notification log records=2 kept=data//nflog.damaged "
+                                   "err=notification log entry: damaged message");
         assert_int_equal(silences ? count(&w) : nflog_count(keeper_nflog(w.k)), 2);
-        assert_true(memfs_get(w.disk, silences ? STR("data/silences.damaged") : STR("data/nflog.damaged"), &kept));
+        assert_true(memfs_get(
+            w.disk, silences ? STR("data/silences.damaged") : STR("data/nflog.damaged"), &kept));
         assert_true(str_eq(buf_view(&kept), buf_view(&file)));
         buf_deinit(&file);
         buf_deinit(&kept);
@@ -172,7 +178,8 @@ static struct str with_other_letter(struct world *w, struct str bytes, struct st
 
 static void assert_state(struct world *w, const char *key, struct str records)
 {
-    const struct replica r = key[0] == 's' ? silence_store_replica(keeper_silences(w->k)) : nflog_replica(keeper_nflog(w->k));
+    const struct replica r = key[0] == 's' ? silence_store_replica(keeper_silences(w->k))
+                                           : nflog_replica(keeper_nflog(w->k));
     struct buf state = { 0 };
     replica_encode_all(&r, &state);
     assert_true(str_eq(buf_view(&state), records));
@@ -190,16 +197,21 @@ static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void *
         begin(&w);
         struct nflog *peer = nflog_new(RETENTION_MS);
         const struct nflog_value data = { .key = STR("me"), .kind = NFLOG_STR, .s = STR("v") };
-        nflog_log(peer, wall_at(0), &(struct nflog_entry){ .group_key = STR("g"), .data = &data, .data_count = 1 }, HOUR_MS, &records);
+        nflog_log(peer, wall_at(0),
+                  &(struct nflog_entry){ .group_key = STR("g"), .data = &data, .data_count = 1 },
+                  HOUR_MS, &records);
         struct str sound = how & SILENCES ? peer_silences(&w, 1, 0, 0, 1) : buf_view(&records);
-        struct str changed = with_other_letter(&w, sound, STR("me"), 'w'), third = with_other_letter(&w, sound, STR("me"), 'h');
+        struct str changed = with_other_letter(&w, sound, STR("me"), 'w'),
+                   third = with_other_letter(&w, sound, STR("me"), 'h');
         hear(&w, key, sound);
         keeper_stop(w.k, now(&w));
         run(&w, 2, true);
         if (how & CHANGED)
             memfs_put(w.disk, how & SILENCES ? STR("data/silences") : STR("data/nflog"), changed);
         restart(&w, 0);
-        assert_int_equal(str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")), how & CHANGED);
+        assert_int_equal(
+            str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")),
+            how & CHANGED);
         struct str own = how & CHANGED ? changed : sound;
         assert_state(&w, key, own);
         if (how & ECHO)
@@ -223,9 +235,10 @@ static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **stat
     memfs_put(w.disk, STR("data/nflog"), STR("\x05\x07torn"));
     leave_room(&w, 0);
     start(&w);
-    assert_true(
-        str_starts(buf_view(&w.trace),
-                   STR("@0 " DAMAGED "notification log records=0 kept=nowhere: write: no space left on device err=")));
+    assert_true(str_starts(
+        buf_view(&w.trace),
+        STR("@0 " DAMAGED
+            "notification log records=0 kept=nowhere: write: no space left on device err=")));
     end(&w);
 }
 
@@ -236,7 +249,8 @@ static void a_damaged_snapshot_of_alerts_is_left_out(void **state)
     prepare(&w);
     memfs_put(w.disk, STR("data/alerts"), STR("x"));
     start(&w);
-    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what still fires err=no "
+    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what "
+               "still fires err=no "
                "snapshot of alerts");
     end(&w);
 }
@@ -246,10 +260,12 @@ static void a_silence_that_does_not_compile_is_told_of(void **state)
     (void)state;
     struct world w;
     prepare(&w);
-    memfs_put(w.disk, STR("data/silences"),
-              STR("\x0c\x0a\x0a\x0a\x01i\x12\x05\x08\x09\x12\x01n")); /* {id "i", {type 9, name "n"}} */
+    memfs_put(
+        w.disk, STR("data/silences"),
+        STR("\x0c\x0a\x0a\x0a\x01i\x12\x05\x08\x09\x12\x01n")); /* {id "i", {type 9, name "n"}} */
     start(&w);
-    EXPECT(&w, "@0 ERROR Failed to compile silence matchers, it will be ignored component=silences silence_id=i "
+    EXPECT(&w, "@0 ERROR Failed to compile silence matchers, it will be ignored component=silences "
+               "silence_id=i "
                "err=unknown matcher type 9");
     end(&w);
 }
@@ -270,11 +286,15 @@ static void a_file_that_cannot_be_read_ends_the_start(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "data/nflog/x", "error loading notification log snapshot: open data/nflog: is a directory" },
-        { "data/silences/x", "error loading silences snapshot: open data/silences: is a directory" },
+        { "data/nflog/x",
+          "error loading notification log snapshot: open data/nflog: is a directory" },
+        { "data/silences/x",
+          "error loading silences snapshot: open data/silences: is a directory" },
         { "data/alerts/x", "open data/alerts: is a directory" },
-        { "data/journal.0/x", "journal segment data//journal.0: open data/journal.0: is a directory" },
-        { "data/tocsin.lock/x", "storage path \"data/\" cannot be written: open data/tocsin.lock: is a directory" },
+        { "data/journal.0/x",
+          "journal segment data//journal.0: open data/journal.0: is a directory" },
+        { "data/tocsin.lock/x",
+          "storage path \"data/\" cannot be written: open data/tocsin.lock: is a directory" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
@@ -292,8 +312,9 @@ static void a_folder_has_one_owner(void **state)
     prepare(&w);
     memfs_put(w.disk, STR("data/tocsin.lock"), STR("a process before, with a longer name\n"));
     start(&w);
-    expect_refusal(&w, ERR_CONFLICT,
-                   "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
+    expect_refusal(
+        &w, ERR_CONFLICT,
+        "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
     end(&w);
 }
 
@@ -306,12 +327,15 @@ static void a_full_disk_does_not_keep_it_from_starting(void **state)
     leave_room(&w, 0);
     start(&w);
     assert_true(str_contains(keeper_trouble(w.k), STR("no space left")));
-    expect_refusal(&w, ERR_CONFLICT,
-                   "storage path \"data/\" is in use by another process; each process needs one of its own");
+    expect_refusal(
+        &w, ERR_CONFLICT,
+        "storage path \"data/\" is in use by another process; each process needs one of its own");
     memfs_set_faults(w.disk, NULL);
     forget(&w);
     run(&w, 2500, true);
-    EXPECT(&w, "@1000 commit(saved trial); INFO The journal is written again waiting_bytes=0; snapshot");
+    EXPECT(
+        &w,
+        "@1000 commit(saved trial); INFO The journal is written again waiting_bytes=0; snapshot");
     end(&w);
 }
 
@@ -321,11 +345,13 @@ static void a_folder_that_cannot_be_written_ends_the_start(void **state)
     struct world w;
     prepare(&w);
     memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_sync_at = 1 });
-    expect_refusal(&w, ERR_IO, "storage path \"data/\" cannot be written: journal: sync: input/output error");
+    expect_refusal(&w, ERR_IO,
+                   "storage path \"data/\" cannot be written: journal: sync: input/output error");
     end(&w);
     prepare(&w);
     memfs_put(w.disk, STR("data"), STR("a file"));
-    expect_refusal(&w, ERR_CONFLICT, "storage path \"data/\" cannot be written: mkdir data: file exists");
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" cannot be written: mkdir data: file exists");
     end(&w);
 }
 
@@ -343,7 +369,8 @@ static void a_file_system_without_locks_is_used(void **state)
     prepare(&w);
     memfs_fs(w.disk)->lock = no_locks;
     start(&w);
-    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the storage path err=no "
+    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the "
+               "storage path err=no "
                "locks available");
     end(&w);
 }
@@ -358,7 +385,8 @@ static void the_names_that_lead_to_a_new_folder_outlast_a_power_failure(void **s
         prepare(&w);
         for (size_t round = 0; round < 2; round++) {
             w.k = keeper_new(&w.options, now(&w).mono);
-            assert_true(keeper_open(w.k, memfs_fs(w.disk), str_c(dirs[i]), STR("me"), now(&w), &err));
+            assert_true(
+                keeper_open(w.k, memfs_fs(w.disk), str_c(dirs[i]), STR("me"), now(&w), &err));
             assert_int_equal(count(&w), round);
             make_silence(&w, 0);
             memfs_crash(w.disk, NULL);
@@ -374,15 +402,17 @@ static struct buf synced;
 static bool note_sync_dir(struct fs *fs, struct str path, struct err *err)
 {
     buf_printf(&synced, "%.*s ", STR_ARG(path));
-    return str_eq(path, STR("x/closed")) ? err_set(err, ERR_IO, "permission denied") : real.sync_dir(fs, path, err);
+    return str_eq(path, STR("x/closed")) ? err_set(err, ERR_IO, "permission denied")
+                                         : real.sync_dir(fs, path, err);
 }
 
 static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
 {
     (void)state;
-    static const char *const cases[][2] = {
-        { "a/b", "a . a/b " }, { "/a/b//", "/a / /a/b// " }, { "x/closed/c/d", "x/closed/c x/closed x/closed/c/d " }
-    };
+    static const char *const cases[][2] = { { "a/b", "a . a/b " },
+                                            { "/a/b//", "/a / /a/b// " },
+                                            { "x/closed/c/d",
+                                              "x/closed/c x/closed x/closed/c/d " } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         struct err err;
@@ -399,7 +429,8 @@ static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
     }
 }
 
-static bool open_lock_to_read_only(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool open_lock_to_read_only(struct fs *fs, struct str path, unsigned flags,
+                                   struct fs_file **f, struct err *err)
 {
     if (str_ends(path, STR("tocsin.lock")) && (flags & FS_WRITE))
         return err_set(err, ERR_IO, "permission denied");
@@ -415,7 +446,8 @@ static void the_lock_file_of_another_user_locks_all_the_same(void **state)
     real = *memfs_fs(w.disk);
     memfs_fs(w.disk)->open = open_lock_to_read_only;
     start(&w);
-    expect_refusal(&w, ERR_CONFLICT, "storage path \"data/\" is in use by root; each process needs one of its own");
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" is in use by root; each process needs one of its own");
     end(&w);
 }
 
@@ -445,10 +477,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(alerts_come_back_with_the_times_of_their_last_resend),
-        cmocka_unit_test(what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart),
+        cmocka_unit_test(
+            what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart),
         cmocka_unit_test(a_start_is_a_sign_of_life),
         cmocka_unit_test(groups_keep_their_timers_and_an_end_that_was_told_makes_no_group),
-        cmocka_unit_test(a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over),
+        cmocka_unit_test(
+            a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over),
         cmocka_unit_test(of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept),
         cmocka_unit_test(what_a_changed_snapshot_has_gives_way_to_the_first_other_copy),
         cmocka_unit_test(a_damaged_snapshot_on_a_full_disk_does_not_end_the_start),

@@ -60,7 +60,8 @@ static void what_changes_nothing_is_answered_without_the_disk(void **state)
     ask_expire(&w, id);
     assert_int_equal(ask_expire(&w, STR("unknown"))->err.code, ERR_NOT_FOUND);
     assert_int_equal(ask_silence(&w, STR_EMPTY, 2 * HOUR_MS)->err.code, ERR_INVALID);
-    EXPECT(&w, "@20 ok; refused: silence not found; refused: invalid silence: end time must not be before start time");
+    EXPECT(&w, "@20 ok; refused: silence not found; refused: invalid silence: end time must not be "
+               "before start time");
     end(&w);
 }
 
@@ -76,7 +77,8 @@ static void changes_of_one_silence_wait_for_each_other(void **state)
     ask_expire(&w, id);
     run(&w, 1, false);
     run(&w, 10, true);
-    EXPECT(&w, "@1 commit(silence); @2 expired; broadcast sil; ok; commit(silence); created; broadcast sil; ok; ok");
+    EXPECT(&w, "@1 commit(silence); @2 expired; broadcast sil; ok; commit(silence); created; "
+               "broadcast sil; ok; ok");
     assert_false(str_eq(id_of(edit), id)); /* it was over: a new one */
     end(&w);
 }

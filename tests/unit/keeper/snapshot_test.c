@@ -52,7 +52,8 @@ static void each_interval_a_snapshot_takes_the_place_of_the_journal(void **state
     const struct silence_stats *sil = silence_store_stats(keeper_silences(w.k));
     const struct nflog_stats *nfl = nflog_stats(keeper_nflog(w.k));
     assert_true(counter_get(&sil->maintenance) == 2 && counter_get(&nfl->maintenance) == 2);
-    assert_true(counter_get(&sil->maintenance_errors) == 0 && counter_get(&nfl->maintenance_errors) == 0);
+    assert_true(counter_get(&sil->maintenance_errors) == 0 &&
+                counter_get(&nfl->maintenance_errors) == 0);
     assert_true(observed(&sil->gc_duration) == 2 && observed(&nfl->gc_duration) == 2);
     assert_true(observed(&sil->snapshot_duration) == 2 && observed(&nfl->snapshot_duration) == 2);
     assert_true(gauge_get(&sil->snapshot_size) == file_bytes(&w, "data/silences"));
@@ -95,14 +96,16 @@ static void more_than_a_slice_of_everything_is_in_the_files(void **state)
     run(&w, 5000, true);
     expect_files(&w, "alerts nflog silences tocsin.lock ");
     restart(&w, 1000);
-    assert_true(count(&w) == SILENCES && nflog_count(keeper_nflog(w.k)) == ENTRIES && alerts_count(&w) == ALERTS);
+    assert_true(count(&w) == SILENCES && nflog_count(keeper_nflog(w.k)) == ENTRIES &&
+                alerts_count(&w) == ALERTS);
     configure(&w, 1);
     run(&w, 0, true);
     struct dispatch_view *v = dispatch_view(keeper_dispatch(w.k), now(&w).wall, true);
     assert_int_equal(v->groups_count, ALERTS);
     for (const struct dispatch_group_row *g = v->groups; g < v->groups + ALERTS; g++)
-        assert_int_equal(dispatch_next_flush(keeper_dispatch(w.k), g->route, labels_fingerprint(g->labels)).ms,
-                         START_MS + 30000);
+        assert_int_equal(
+            dispatch_next_flush(keeper_dispatch(w.k), g->route, labels_fingerprint(g->labels)).ms,
+            START_MS + 30000);
     dispatch_view_release(v);
     end(&w);
 }
@@ -151,9 +154,11 @@ static void a_snapshot_that_fails_keeps_the_journal_and_is_tried_again_after_a_m
         run(&w, 100000, true);
         assert_true(file_bytes(&w, "data/journal.0") > 0);
         run(&w, 60000, true);
-        EXPECT(&w, "@100000 snapshot; ERROR Running maintenance failed err=sync: input/output error; @160000 snapshot");
+        EXPECT(&w, "@100000 snapshot; ERROR Running maintenance failed err=sync: input/output "
+                   "error; @160000 snapshot");
         expect_files(&w, "alerts nflog silences tocsin.lock ");
-        assert_int_equal(counter_get(&silence_store_stats(keeper_silences(w.k))->maintenance_errors), 1);
+        assert_int_equal(
+            counter_get(&silence_store_stats(keeper_silences(w.k))->maintenance_errors), 1);
         assert_int_equal(counter_get(&nflog_stats(keeper_nflog(w.k))->maintenance_errors), 1);
         assert_int_equal(counter_get(&keeper_stats(w.k)->failures), 1);
         end(&w);
@@ -176,9 +181,12 @@ static void a_snapshot_that_began_before_the_disk_was_well_is_made_again(void **
         if (stopping)
             keeper_stop(w.k, now(&w));
         run(&w, 1000, true);
-        EXPECT(&w, stopping
-                       ? "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0"
-                       : "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0; snapshot");
+        EXPECT(
+            &w,
+            stopping
+                ? "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0"
+                : "@5000 commit(trial); snapshot; INFO The journal is written again "
+                  "waiting_bytes=0; snapshot");
         end(&w);
     }
 }
@@ -239,7 +247,8 @@ static double sum_of(const struct histogram *h)
     return f64_from_bits(h->sum_bits);
 }
 
-static void each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk(void **state)
+static void each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -249,8 +258,13 @@ static void each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_
         assert_true(w.jobs[0]->seconds == 0);
         w.jobs[0]->seconds = 3e6;
         run_job(&w);
-        assert_int_equal((int64_t)(sum_of(&silence_store_stats(keeper_silences(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
-        assert_int_equal((int64_t)(sum_of(&nflog_stats(keeper_nflog(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
+        assert_int_equal(
+            (int64_t)(sum_of(&silence_store_stats(keeper_silences(w.k))->snapshot_duration) / 1e4 +
+                      0.5),
+            100 * round);
+        assert_int_equal(
+            (int64_t)(sum_of(&nflog_stats(keeper_nflog(w.k))->snapshot_duration) / 1e4 + 0.5),
+            100 * round);
     }
     end(&w);
 }
@@ -268,7 +282,8 @@ int main(void)
         cmocka_unit_test(a_step_encodes_two_thousand_alerts_at_most),
         cmocka_unit_test(a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again),
         cmocka_unit_test(a_keeper_can_be_freed_after_any_step_of_a_snapshot_and_loses_nothing),
-        cmocka_unit_test(each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk),
+        cmocka_unit_test(
+            each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

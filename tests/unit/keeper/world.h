@@ -6,11 +6,11 @@
 #ifndef TOCSIN_TESTS_KEEPER_WORLD_H
 #define TOCSIN_TESTS_KEEPER_WORLD_H
 
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"
@@ -30,7 +30,7 @@ struct world {
     uint64_t attempt, hear; /* the last that was asked for */
     size_t answers, broadcasts, steps;
     struct buf trace, lines; /* lines: the texts that were logged */
-    struct buf said; /* to the peers, last */
+    struct buf said;         /* to the peers, last */
     struct arena arena;
 };
 
@@ -79,12 +79,16 @@ static inline void forget(struct world *w)
 static inline void trace_batch(struct world *w, const struct keeper_job *job)
 {
     static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial" };
-    static const char *const of_alerts[] = { "", "whole", "times", "timer", "saved", "told", "voices" };
+    static const char *const of_alerts[] = { "",      "whole", "times", "timer",
+                                             "saved", "told",  "voices" };
     const char *before = NULL;
     size_t same = 0;
     trace(w, "%s(", job->sync ? "commit" : "write");
-    for (struct str rest = buf_view(&job->batch.bytes);; rest = str_from(rest, 9 + get_le32(rest.p))) {
-        const char *name = !rest.n ? NULL : rest.p[8] == 3 ? of_alerts[(size_t)rest.p[9]] : types[(size_t)rest.p[8]];
+    for (struct str rest = buf_view(&job->batch.bytes);;
+         rest = str_from(rest, 9 + get_le32(rest.p))) {
+        const char *name = !rest.n          ? NULL
+                           : rest.p[8] == 3 ? of_alerts[(size_t)rest.p[9]]
+                                            : types[(size_t)rest.p[8]];
         if (name == before) {
             same++;
             continue;
@@ -109,7 +113,8 @@ static inline void trace_line(struct world *w, const struct keeper_effect *e)
         if (f->kind == LOG_KIND_STR)
             buf_printf(&w->trace, " %s=%.*s", f->key, STR_ARG(f->u.s));
         else
-            buf_printf(&w->trace, " %s=%g", f->key, f->kind == LOG_KIND_F64 ? f->u.f : (double)f->u.i);
+            buf_printf(&w->trace, " %s=%g", f->key,
+                       f->kind == LOG_KIND_F64 ? f->u.f : (double)f->u.i);
 }
 
 static inline void perform_one(struct world *w, const struct keeper_effect *e)
@@ -139,7 +144,8 @@ static inline void perform_one(struct world *w, const struct keeper_effect *e)
         trace(w, "%s", changes[e->change.kind]);
         break;
     case KEEPER_ALERT:
-        trace(w, "alert %.*s %s", STR_ARG(alert_label_value(e->alert, STR("instance"))), e->fires ? "fires" : "ended");
+        trace(w, "alert %.*s %s", STR_ARG(alert_label_value(e->alert, STR("instance"))),
+              e->fires ? "fires" : "ended");
         if (!e->fires)
             buf_printf(&w->trace, " %lld", (long long)(e->ended - wire_time_to_ms(wall_at(0))));
         break;
@@ -152,7 +158,8 @@ static inline void perform_one(struct world *w, const struct keeper_effect *e)
 static inline void perform(struct world *w)
 {
     struct keeper_out *out = keeper_out(w->k);
-    for (const struct notify_effect *e = out->notify.v; out->notify.n && e < out->notify.v + out->notify.n; e++) {
+    for (const struct notify_effect *e = out->notify.v;
+         out->notify.n && e < out->notify.v + out->notify.n; e++) {
         if (e->kind == NOTIFY_HEAR)
             w->hear = e->hear;
         if (e->kind == NOTIFY_CLAIM)
@@ -239,7 +246,8 @@ static inline void run(struct world *w, int64_t ms, bool disk)
 
 static inline void leave_room(struct world *w, uint64_t bytes)
 {
-    memfs_set_faults(w->disk, &(struct memfs_faults){ .capacity_bytes = memfs_bytes(w->disk) + bytes });
+    memfs_set_faults(w->disk,
+                     &(struct memfs_faults){ .capacity_bytes = memfs_bytes(w->disk) + bytes });
 }
 
 /* ---- Life ---- */
@@ -247,7 +255,8 @@ static inline void leave_room(struct world *w, uint64_t bytes)
 static inline bool open_keeper(struct world *w, struct keeper **k, struct err *err)
 {
     *k = keeper_new(&w->options, now(w).mono);
-    return keeper_open(*k, memfs_fs(w->disk), STR("data/"), STR("process 7 on here\n"), now(w), err);
+    return keeper_open(*k, memfs_fs(w->disk), STR("data/"), STR("process 7 on here\n"), now(w),
+                       err);
 }
 
 /* An empty disk, and options that may be changed before start(). */
@@ -317,18 +326,23 @@ static inline void end(struct world *w)
 /* One route with Alertmanager's default timing to one webhook, a group for each `instance`. The node is the first of `members`. */
 static inline void configure(struct world *w, size_t members)
 {
-    static const struct claim_member pair[] = { { STR_INIT("a"), true, false }, { STR_INIT("b"), true, false } };
+    static const struct claim_member pair[] = { { STR_INIT("a"), true, false },
+                                                { STR_INIT("b"), true, false } };
     static const struct notify_integration webhook = { .name = "webhook", .send_resolved = true };
     static const struct notify_receiver receiver = { STR_INIT("r"), &webhook, 1 };
     static const struct str by = STR_INIT("instance");
     static struct notify_receivers receivers = { .refs = 1, .v = &receiver, .n = 1 };
-    const struct route_config root = { .receiver = STR("r"), .group_by_labels = &by, .group_by_labels_count = 1 };
+    const struct route_config root = { .receiver = STR("r"),
+                                       .group_by_labels = &by,
+                                       .group_by_labels_count = 1 };
     struct err err;
     struct dispatch_config config = { .receivers = &receivers, .resolve_timeout_ms = 300000 };
-    config.routes = route_tree_new(&root, &(struct route_env){ .receivers = &receiver, .receivers_count = 1 }, &err);
+    config.routes = route_tree_new(
+        &root, &(struct route_env){ .receivers = &receiver, .receivers_count = 1 }, &err);
     feed(w, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
-    feed(w, (struct dispatch_event){
-                .kind = DISPATCH_PEERS, .members = &(struct claim_members){ pair, members, 0 }, .settled = true });
+    feed(w, (struct dispatch_event){ .kind = DISPATCH_PEERS,
+                                     .members = &(struct claim_members){ pair, members, 0 },
+                                     .settled = true });
     route_tree_release(config.routes);
 }
 
@@ -354,7 +368,8 @@ static inline struct question *silence_of(struct world *w, struct str id, int64_
                                      .comment = STR("c"),
                                      .starts_at = wall_at(w->now_ms + starts_ms),
                                      .ends_at = wall_at(w->now_ms + HOUR_MS) };
-    q->ask = (struct keeper_ask){ .what = KEEPER_SET_SILENCE, .silence = &q->spec, .id_out = q->id };
+    q->ask =
+        (struct keeper_ask){ .what = KEEPER_SET_SILENCE, .silence = &q->spec, .id_out = q->id };
     return q;
 }
 
@@ -419,7 +434,8 @@ static inline struct alert_spec *alerts_of(struct world *w, size_t n, int64_t en
 static inline struct question *ask_alerts(struct world *w, const struct alert_spec *specs, size_t n)
 {
     struct question *q = arena_alloc(&w->arena, sizeof *q);
-    *q = (struct question){ .ask = { .what = KEEPER_PUT_ALERTS, .specs = specs, .specs_count = n } };
+    *q =
+        (struct question){ .ask = { .what = KEEPER_PUT_ALERTS, .specs = specs, .specs_count = n } };
     ask(w, q);
     return q;
 }
@@ -437,7 +453,8 @@ static inline void merge_alert(struct world *w, const struct alert_spec *spec)
 
 static inline struct alert_slot *slot_of(struct world *w, const char *instance)
 {
-    return alert_store_get(keeper_alerts(w->k), labels_fingerprint(alert_of(w, instance, 0)->labels));
+    return alert_store_get(keeper_alerts(w->k),
+                           labels_fingerprint(alert_of(w, instance, 0)->labels));
 }
 
 static inline size_t alerts_count(const struct world *w)
@@ -456,8 +473,8 @@ static inline void hear(struct world *w, const char *key, struct str bytes)
 }
 
 /* n silences, made by a clock that is ahead by so much. */
-static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_ms, int64_t starts_ms,
-                                       size_t comment_bytes)
+static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_ms,
+                                       int64_t starts_ms, size_t comment_bytes)
 {
     struct silence_store *peer = silence_store_new(&w->options.silences);
     struct question *q = silence_of(w, STR_EMPTY, starts_ms);
@@ -466,8 +483,8 @@ static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_
     q->spec.ends_at = wire_time_add_ms(q->spec.ends_at, ahead_ms);
     for (size_t i = 0; i < n; i++) {
         struct silence_changes c;
-        assert_true(silence_store_set(peer, wall_at(w->now_ms + ahead_ms), &q->spec, &w->options.dispatch.rng, q->id,
-                                      &c, &q->err));
+        assert_true(silence_store_set(peer, wall_at(w->now_ms + ahead_ms), &q->spec,
+                                      &w->options.dispatch.rng, q->id, &c, &q->err));
         silence_record_append(&records, c.v[0].silence);
         silence_changes_deinit(&c);
     }

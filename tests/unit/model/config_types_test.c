@@ -49,11 +49,14 @@ static bool all_check(struct binding *b, void *object, struct err *err)
     for (size_t i = 0; i < a->labels.n; i++)
         if (!config_label_name_ok(b, a->labels.v[i].key))
             return err_set(err, ERR_INVALID, "not a name in this mode");
-    return match_map_check(b, &a->match, err) && relabel_rules_check_null(a->rules, a->rules_count, "a null rule", err) &&
-           relabel_rules_finish(a->rules, a->rules_count, scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8, err);
+    return match_map_check(b, &a->match, err) &&
+           relabel_rules_check_null(a->rules, a->rules_count, "a null rule", err) &&
+           relabel_rules_finish(a->rules, a->rules_count,
+                                scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8, err);
 }
 
-static const struct bind_type all_bind = BIND_TYPE("main.plain", struct all, all_fields, .check = all_check);
+static const struct bind_type all_bind =
+    BIND_TYPE("main.plain", struct all, all_fields, .check = all_check);
 
 static struct {
     struct memfs *fs;
@@ -66,7 +69,9 @@ static void begin(void)
 {
     w.fs = memfs_new();
     memfs_put(w.fs, STR(ZONE_DIR "/Etc/GMT-2"),
-              STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0" "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2" "\0\0\34\40\0\0X\0"));
+              STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+                  "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2"
+                  "\0\0\34\40\0\0X\0"));
 }
 
 static void unload(void)
@@ -86,26 +91,33 @@ static void end(void)
 
 static enum matcher_mode mode_of(struct str name)
 {
-    return str_eq(name, STR("classic")) ? MATCHER_CLASSIC : str_eq(name, STR("utf8")) ? MATCHER_UTF8 : MATCHER_FALLBACK;
+    return str_eq(name, STR("classic")) ? MATCHER_CLASSIC
+           : str_eq(name, STR("utf8"))  ? MATCHER_UTF8
+                                        : MATCHER_FALLBACK;
 }
 
 static bool read_all(struct str yaml)
 {
-    const struct config_env env = { mode_of(scenario_option("mode")), scenario_has("no-zones") ? NULL : memfs_fs(w.fs), NULL };
+    const struct config_env env = { mode_of(scenario_option("mode")),
+                                    scenario_has("no-zones") ? NULL : memfs_fs(w.fs), NULL };
     struct err err = { 0 };
     struct notices notices;
     unload();
     notices_init(&notices);
     assert_true(yaml_parse(&w.doc, yaml, &err));
-    w.binding = (struct binding){ .arena = scenario_arena(), .notices = &notices, .env = scenario_has("no-env") ? NULL : &env };
+    w.binding = (struct binding){ .arena = scenario_arena(),
+                                  .notices = &notices,
+                                  .env = scenario_has("no-env") ? NULL : &env };
     bool ok = bind_document(&w.binding, &all_bind, w.doc.root, &w.all, &err);
     if (!ok)
         scenario_say("%s", err.text);
     if (scenario_has("line"))
         scenario_say("line %u", err.line);
     for (size_t i = 0; i < notices.n; i++)
-        for (size_t k = 0; notices.v[i].kind == NOTICE_WARNING && k < notices.v[i].fields_count; k++)
-            scenario_say("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key, STR_ARG(notices.v[i].fields[k].value));
+        for (size_t k = 0; notices.v[i].kind == NOTICE_WARNING && k < notices.v[i].fields_count;
+             k++)
+            scenario_say("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key,
+                         STR_ARG(notices.v[i].fields[k].value));
     notices_deinit(&notices);
     return ok;
 }
@@ -137,7 +149,8 @@ static void within(void)
         struct buf b = { 0 };
         assert_true(rfc3339_parse(scenario_word(i), &t, &offset_s));
         buf_c(&b, "in:");
-        for (const struct named_interval_config *c = w.all.intervals; c < w.all.intervals + w.all.intervals_count; c++)
+        for (const struct named_interval_config *c = w.all.intervals;
+             c < w.all.intervals + w.all.intervals_count; c++)
             for (size_t k = 0; k < c->intervals_count; k++)
                 if (time_interval_contains(&c->compiled[k], t.s))
                     buf_printf(&b, " %.*s/%zu", STR_ARG(c->name), k);
@@ -152,7 +165,8 @@ static void relabel(void)
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct labels out;
         struct buf b = { 0 };
-        if (relabel_apply(w.all.rules, w.all.rules_count, scenario_labels(scenario_bytes(i)), scenario_arena(), &out))
+        if (relabel_apply(w.all.rules, w.all.rules_count, scenario_labels(scenario_bytes(i)),
+                          scenario_arena(), &out))
             labels_write_prometheus(&b, out);
         else
             buf_c(&b, "dropped");
@@ -168,8 +182,9 @@ static void matchers(void)
         struct matchers ms = { &one, 1 };
         struct err err = { 0 };
         struct buf b = { 0 };
-        bool ok = str_eq(scenario_word(0), STR("matcher")) ? matcher_parse(scenario_arena(), mode, scenario_bytes(i), &one, NULL, &err)
-                                                           : matchers_parse(scenario_arena(), mode, scenario_bytes(i), &ms, NULL, &err);
+        bool ok = str_eq(scenario_word(0), STR("matcher"))
+                      ? matcher_parse(scenario_arena(), mode, scenario_bytes(i), &one, NULL, &err)
+                      : matchers_parse(scenario_arena(), mode, scenario_bytes(i), &ms, NULL, &err);
         assert_int_equal(err.code, ok ? ERR_NONE : ERR_INVALID);
         if (ok)
             matchers_write(&b, &ms);
@@ -198,9 +213,13 @@ static void quantities(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "load", load },        { "within", within },   { "relabel", relabel },     { "matchers", matchers },
-        { "matcher", matchers }, { "size", quantities }, { "duration", quantities }, { 0 },
+        { "load", load },           { "within", within },
+        { "relabel", relabel },     { "matchers", matchers },
+        { "matcher", matchers },    { "size", quantities },
+        { "duration", quantities }, { 0 },
     };
-    static const char *const paths[] = { "tests/unit/model/config.scn", "tests/unit/model/relabel.scn", "tests/unit/model/matchers.scn", NULL };
+    static const char *const paths[] = { "tests/unit/model/config.scn",
+                                         "tests/unit/model/relabel.scn",
+                                         "tests/unit/model/matchers.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

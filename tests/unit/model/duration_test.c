@@ -1,9 +1,9 @@
 /* Durations as text: both dialects, their errors, their printed forms. Go's side was compared with Go's time package. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/duration.h"
 
@@ -15,10 +15,14 @@ static void prometheus_texts_parse_and_print(void **state)
         int64_t ms;
         const char *printed;
     } cases[] = {
-        { "0", 0, "0s" },           { "90s", 90000, "1m30s" },
-        { "8d", 691200000, "8d" },  { "14d", 1209600000, "2w" },
-        { "1y1d", 31622400000, "366d" }, { "1w1d1h1m1s1ms", 694861001, "8d1h1m1s1ms" },
-        { "292y", INT64_C(9208512000000), "292y" }, { "9223372036854ms", DURATION_MS_MAX, "106751d23h47m16s854ms" },
+        { "0", 0, "0s" },
+        { "90s", 90000, "1m30s" },
+        { "8d", 691200000, "8d" },
+        { "14d", 1209600000, "2w" },
+        { "1y1d", 31622400000, "366d" },
+        { "1w1d1h1m1s1ms", 694861001, "8d1h1m1s1ms" },
+        { "292y", INT64_C(9208512000000), "292y" },
+        { "9223372036854ms", DURATION_MS_MAX, "106751d23h47m16s854ms" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err = { 0 };
@@ -79,9 +83,15 @@ static void go_texts_parse_and_print(void **state)
         int64_t ns;
         const char *printed;
     } cases[] = {
-        { "0", 0, "0s" }, { "+5s", 5000000000, "5s" }, { "3h30m", 12600000000000, "3h30m0s" },
-        { "1.5s", 1500000000, "1.5s" }, { "100ms", 100000000, "100ms" }, { "1500us", 1500000, "1.5ms" },
-        { "7ns", 7, "7ns" }, { "1.5\xC2\xB5s", 1500, "1.5\xC2\xB5s" }, { "-.5m", -30000000000, "-30s" },
+        { "0", 0, "0s" },
+        { "+5s", 5000000000, "5s" },
+        { "3h30m", 12600000000000, "3h30m0s" },
+        { "1.5s", 1500000000, "1.5s" },
+        { "100ms", 100000000, "100ms" },
+        { "1500us", 1500000, "1.5ms" },
+        { "7ns", 7, "7ns" },
+        { "1.5\xC2\xB5s", 1500, "1.5\xC2\xB5s" },
+        { "-.5m", -30000000000, "-30s" },
         { "0.3333333333333333333h", 1200000000000, "20m0s" },
         { "-2562047h47m16.854775808s", INT64_MIN, "-2562047h47m16.854775808s" },
     };

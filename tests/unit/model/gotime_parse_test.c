@@ -40,7 +40,8 @@ static void write_part(struct buf *out, bool wide)
         buf_be32(&times, (uint32_t)at);
         buf_byte(&time_types, (char)cut_number(&one, ':'));
     }
-    for (struct str rest = scenario_has("types") ? scenario_option("types") : STR("NONE:7"); str_split(&rest, ',', &one);) {
+    for (struct str rest = scenario_has("types") ? scenario_option("types") : STR("NONE:7");
+         str_split(&rest, ',', &one);) {
         assert_true(str_split(&one, ':', &name));
         buf_be32(&types, (uint32_t)cut_number(&one, ':'));
         buf_byte(&types, one.n > 0);
@@ -113,13 +114,15 @@ static struct str holding_at(int64_t unix_s)
 {
     struct zone_offset o;
     zone_at(zone, unix_s, &o);
-    return arena_printf(scenario_arena(), "%.*s %d%s", STR_ARG(o.abbreviation), o.offset_s, o.dst ? " dst" : "");
+    return arena_printf(scenario_arena(), "%.*s %d%s", STR_ARG(o.abbreviation), o.offset_s,
+                        o.dst ? " dst" : "");
 }
 
 /* Goes in fifty strides, and halves one in which something has changed. */
 static void changes(void)
 {
-    int64_t at = (int64_t)scenario_f64(scenario_word(1)), until = (int64_t)scenario_f64(scenario_word(2)), stride = (until - at) / 50 + 1;
+    int64_t at = (int64_t)scenario_f64(scenario_word(1)),
+            until = (int64_t)scenario_f64(scenario_word(2)), stride = (until - at) / 50 + 1;
     struct str now = holding_at(at);
     struct buf b = { 0 };
     buf_str(&b, now);
@@ -142,7 +145,12 @@ static void changes(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "zone", make_zone }, { "format", format }, { "parse", parse }, { "changes", changes }, { 0 } };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs },
-                         (const char *[]){ "tests/unit/model/gotime.scn", "tests/unit/model/timezone.scn", NULL });
+    static const struct scenario_verb verbs[] = { { "zone", make_zone },
+                                                  { "format", format },
+                                                  { "parse", parse },
+                                                  { "changes", changes },
+                                                  { 0 } };
+    return scenario_main(
+        &(struct scenario_world){ begin, end, verbs },
+        (const char *[]){ "tests/unit/model/gotime.scn", "tests/unit/model/timezone.scn", NULL });
 }

@@ -1,13 +1,14 @@
 /* Go's layouts. Expectations are Go's own answers. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/gotime.h"
 
-static const struct wire_time moment = { 1136239445, 123456000 }; /* 2006-01-02 22:04:05.123456 UTC */
+static const struct wire_time moment = { 1136239445,
+                                         123456000 }; /* 2006-01-02 22:04:05.123456 UTC */
 
 static void format_is(const struct go_time *t, const char *layout, const char *want)
 {
@@ -20,7 +21,9 @@ static void format_is(const struct go_time *t, const char *layout, const char *w
 static void every_element_formats(void **state)
 {
     (void)state;
-    struct go_time t = { .t = moment, .fixed = true, .offset_s = -25200, .abbreviation = STR("MST") };
+    struct go_time t = {
+        .t = moment, .fixed = true, .offset_s = -25200, .abbreviation = STR("MST")
+    };
     static const char *const cases[][2] = {
         { "January Jan 1 01", "January Jan 1 01" },
         { "Monday Mon 2 _2 02 __2 002", "Monday Mon 2  2 02   2 002" },
@@ -40,7 +43,8 @@ static void zones_without_a_name_show_their_offset(void **state)
 {
     (void)state;
     struct go_time t = { .t = moment, .fixed = true, .offset_s = 7200 };
-    format_is(&t, "2006-01-02 15:04:05.999999999 -0700 MST", "2006-01-03 00:04:05.123456 +0200 +0200");
+    format_is(&t, "2006-01-02 15:04:05.999999999 -0700 MST",
+              "2006-01-03 00:04:05.123456 +0200 +0200");
     t = (struct go_time){ .t = moment };
     format_is(&t, "2006-01-02T15:04:05Z07:00 MST", "2006-01-02T22:04:05Z UTC");
     t = (struct go_time){ .t = { WIRE_TIME_ZERO.s, 0 } };
@@ -48,7 +52,8 @@ static void zones_without_a_name_show_their_offset(void **state)
     format_is(&(struct go_time){ .t = { -70000000000, 0 } }, "2006 06", "-0249 49");
 }
 
-static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns, const char *printed)
+static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns,
+                     const char *printed)
 {
     struct go_time t;
     struct err err = { 0 };
@@ -80,10 +85,14 @@ static void errors_are_gos(void **state)
     static const char *const cases[][3] = {
         { "2006-01-02", "2024-13-01", "parsing time \"2024-13-01\": month out of range" },
         { "2006-01-02", "2023-02-29", "parsing time \"2023-02-29\": day out of range" },
-        { "2006-01-02", "x", "parsing time \"x\" as \"2006-01-02\": cannot parse \"x\" as \"2006\"" },
-        { "2006-01-02", "2024-1", "parsing time \"2024-1\" as \"2006-01-02\": cannot parse \"1\" as \"01\"" },
-        { "2006-01-02", "2024/", "parsing time \"2024/\" as \"2006-01-02\": cannot parse \"/\" as \"-\"" },
-        { "2006", "2024 \xC3\xA9", "parsing time \"2024 \\xc3\\xa9\": extra text: \" \\xc3\\xa9\"" },
+        { "2006-01-02", "x",
+          "parsing time \"x\" as \"2006-01-02\": cannot parse \"x\" as \"2006\"" },
+        { "2006-01-02", "2024-1",
+          "parsing time \"2024-1\" as \"2006-01-02\": cannot parse \"1\" as \"01\"" },
+        { "2006-01-02", "2024/",
+          "parsing time \"2024/\" as \"2006-01-02\": cannot parse \"/\" as \"-\"" },
+        { "2006", "2024 \xC3\xA9",
+          "parsing time \"2024 \\xc3\\xa9\": extra text: \" \\xc3\\xa9\"" },
         { "-0700", "+2500", "parsing time \"+2500\": time zone offset hour out of range" },
         { "__2", "400", "parsing time \"400\": day-of-year out of range" },
     };
@@ -119,7 +128,8 @@ static void the_longest_text_is_read_and_what_is_no_month_or_day_has_no_name(voi
     buf_byte(&b, 'x');
     assert_false(go_time_parse(STR("x"), buf_view(&b), &t, &err));
     assert_int_equal(err.code, ERR_LIMIT);
-    assert_int_equal(go_month_name(0).n + go_month_name(13).n + go_weekday_name(-1).n + go_weekday_name(7).n, 0);
+    assert_int_equal(
+        go_month_name(0).n + go_month_name(13).n + go_weekday_name(-1).n + go_weekday_name(7).n, 0);
     buf_deinit(&b);
 }
 

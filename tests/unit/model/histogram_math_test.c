@@ -41,7 +41,8 @@ static void read_side(const char *option, struct float_side *side)
     struct histogram_span *v = arena_alloc_array(scenario_arena(), spans.n, sizeof *v);
     *side = (struct float_side){ .spans = v };
     while (spans.n && str_split(&spans, ',', &length) && str_split(&length, ':', &offset))
-        v[side->spans_count++] = (struct histogram_span){ (int32_t)scenario_f64(offset), (uint32_t)scenario_f64(length) };
+        v[side->spans_count++] = (struct histogram_span){ (int32_t)scenario_f64(offset),
+                                                          (uint32_t)scenario_f64(length) };
     side->buckets = numbers(counts, &side->buckets_count);
 }
 
@@ -85,11 +86,20 @@ static struct int_side int_side_of(const struct float_side *s)
 
 static struct int_histogram ints_of(struct float_histogram h)
 {
-    const struct int_histogram ints = { h.hint, h.schema, h.zero_threshold, (uint64_t)h.zero_count, (uint64_t)h.count, h.sum,
-                                        int_side_of(&h.positive), int_side_of(&h.negative), h.custom_values, h.custom_values_count };
+    const struct int_histogram ints = { h.hint,
+                                        h.schema,
+                                        h.zero_threshold,
+                                        (uint64_t)h.zero_count,
+                                        (uint64_t)h.count,
+                                        h.sum,
+                                        int_side_of(&h.positive),
+                                        int_side_of(&h.negative),
+                                        h.custom_values,
+                                        h.custom_values_count };
     struct int_histogram copy;
     int_histogram_copy(scenario_arena(), &ints, &copy);
-    assert_true(copy.positive.deltas != ints.positive.deltas && copy.negative.deltas != ints.negative.deltas);
+    assert_true(copy.positive.deltas != ints.positive.deltas &&
+                copy.negative.deltas != ints.negative.deltas);
     assert_true(!h.custom_values_count || copy.custom_values != h.custom_values);
     return copy;
 }
@@ -118,8 +128,8 @@ static void write_side(struct buf *b, const char *sign, const struct float_side 
 static const char *shown(const struct float_histogram *h, bool spans)
 {
     struct buf b = { 0 };
-    buf_printf(&b, "%s, schema %d, zero %g:%.17g, count %.17g, sum %.17g", hints[h->hint], h->schema, h->zero_threshold, h->zero_count,
-               h->count, h->sum);
+    buf_printf(&b, "%s, schema %d, zero %g:%.17g, count %.17g, sum %.17g", hints[h->hint],
+               h->schema, h->zero_threshold, h->zero_count, h->count, h->sum);
     write_side(&b, ", +", &h->positive, spans);
     write_side(&b, ", -", &h->negative, spans);
     for (size_t i = 0; i < h->custom_values_count; i++)
@@ -142,8 +152,10 @@ static void combine(void)
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct float_histogram h = operand(1), other = operand(i), before = operand(i);
         struct histogram_notes notes = { true, true };
-        bool ok = (adds ? float_histogram_add : float_histogram_sub)(scenario_arena(), &h, &other, &notes);
-        scenario_say("%s%s%s", ok ? shown(&h, false) : "incompatible", notes.reset_collision ? ", collision" : "",
+        bool ok = (adds ? float_histogram_add : float_histogram_sub)(scenario_arena(), &h, &other,
+                                                                     &notes);
+        scenario_say("%s%s%s", ok ? shown(&h, false) : "incompatible",
+                     notes.reset_collision ? ", collision" : "",
                      notes.bounds_reconciled ? ", reconciled" : "");
         assert_true(float_histogram_eq(&other, &before));
     }
@@ -158,7 +170,8 @@ static void sum(void)
         struct float_histogram other = operand(i);
         assert_true(float_histogram_kahan_add(scenario_arena(), &h, &c, &other, NULL));
     }
-    assert_true(c.schema == h.schema && c.zero_threshold == h.zero_threshold && c.custom_values_count == h.custom_values_count);
+    assert_true(c.schema == h.schema && c.zero_threshold == h.zero_threshold &&
+                c.custom_values_count == h.custom_values_count);
     struct float_histogram added;
     float_histogram_copy(scenario_arena(), &h, &added);
     assert_true(float_histogram_add(scenario_arena(), &added, &c, NULL));
@@ -171,7 +184,8 @@ static void scale(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct float_histogram h = operand(1);
-        (str_eq(scenario_word(0), STR("mul")) ? float_histogram_mul : float_histogram_div)(&h, scenario_f64(scenario_word(i)));
+        (str_eq(scenario_word(0), STR("mul")) ? float_histogram_mul : float_histogram_div)(
+            &h, scenario_f64(scenario_word(i)));
         scenario_say("%s", shown(&h, false));
     }
 }
@@ -225,7 +239,8 @@ static bool is_equal(struct float_histogram a, struct float_histogram b)
 {
     const struct int_histogram x = ints_of(a), y = ints_of(b);
     bool equal = float_histogram_eq(&a, &b);
-    assert_true(equal == float_histogram_eq(&b, &a) && equal == int_histogram_eq(&x, &y) && equal == int_histogram_eq(&y, &x));
+    assert_true(equal == float_histogram_eq(&b, &a) && equal == int_histogram_eq(&x, &y) &&
+                equal == int_histogram_eq(&y, &x));
     return equal;
 }
 
@@ -265,8 +280,10 @@ static void show(void)
         struct histogram_bucket k;
         buf_reset(&b);
         for (histogram_walk_start(&w, &h, descending); histogram_walk_next(&w, &k);) {
-            buf_printf(&b, " %d%c%g,%g%c:%g", k.index, k.lower_inclusive ? '[' : '(', k.lower, k.upper, k.upper_inclusive ? ']' : ')', k.count);
-            assert_true(h.schema == HISTOGRAM_SCHEMA_CUSTOM || k.side == (k.lower > 0) - (k.upper < 0));
+            buf_printf(&b, " %d%c%g,%g%c:%g", k.index, k.lower_inclusive ? '[' : '(', k.lower,
+                       k.upper, k.upper_inclusive ? ']' : ')', k.count);
+            assert_true(h.schema == HISTOGRAM_SCHEMA_CUSTOM ||
+                        k.side == (k.lower > 0) - (k.upper < 0));
         }
         scenario_say("%s%.*s", descending ? "down" : "up", STR_ARG(buf_view(&b)));
     }
@@ -276,9 +293,20 @@ static void show(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "let", let },         { "add", combine }, { "sub", combine },             { "sum", sum },     { "mul", scale },   { "div", scale },
-        { "compact", compact }, { "reduce", reduce }, { "reset-after", reset_after }, { "equal", equal }, { "check", check }, { "show", show },
+        { "let", let },
+        { "add", combine },
+        { "sub", combine },
+        { "sum", sum },
+        { "mul", scale },
+        { "div", scale },
+        { "compact", compact },
+        { "reduce", reduce },
+        { "reset-after", reset_after },
+        { "equal", equal },
+        { "check", check },
+        { "show", show },
         { 0 },
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, (const char *[]){ "tests/unit/model/histogram.scn", NULL });
+    return scenario_main(&(struct scenario_world){ begin, end, verbs },
+                         (const char *[]){ "tests/unit/model/histogram.scn", NULL });
 }

@@ -1,9 +1,9 @@
 /* Native histograms: bounds, walks, text, arithmetic, resets, checks. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "model/histogram.h"
@@ -44,7 +44,8 @@ static struct float_side side(size_t n, const double pairs[][2])
     return s;
 }
 #define SIDE(...)                                                                                  \
-    side(sizeof((const double[][2]){ __VA_ARGS__ }) / sizeof(double[2]), (const double[][2]){ __VA_ARGS__ })
+    side(sizeof((const double[][2]){ __VA_ARGS__ }) / sizeof(double[2]),                           \
+         (const double[][2]){ __VA_ARGS__ })
 
 static void text_is(const struct float_histogram *h, const char *want)
 {
@@ -61,7 +62,8 @@ static void bounds_are_those_of_prometheus(void **state)
     assert_true(histogram_bound(0, 3, NULL, 0) == 8);
     assert_true(histogram_bound(-4, 1, NULL, 0) == 65536);
     assert_true(histogram_bound(-4, -2, NULL, 0) == 0x1p-32);
-    assert_true(histogram_bound(1, 1, NULL, 0) == 1.414213562373095); /* not the nearest double of the root of 2 */
+    assert_true(histogram_bound(1, 1, NULL, 0) ==
+                1.414213562373095); /* not the nearest double of the root of 2 */
     assert_true(histogram_bound(8, -255, NULL, 0) == 0x1.00b1afa5abcbfp-1);
     assert_true(histogram_bound(0, 1024, NULL, 0) == DBL_MAX);
     assert_true(isinf(histogram_bound(0, 1025, NULL, 0)));
@@ -77,8 +79,12 @@ static void bounds_are_those_of_prometheus(void **state)
 static struct float_histogram two_sided(void)
 {
     return (struct float_histogram){
-        .zero_threshold = 0.6, .zero_count = 2, .count = 12, .sum = 18.4,
-        .positive = SIDE({ 0, 4 }, { 1, 0 }, { 3, 1 }), .negative = SIDE({ 0, 3 }, { 2, 2 }),
+        .zero_threshold = 0.6,
+        .zero_count = 2,
+        .count = 12,
+        .sum = 18.4,
+        .positive = SIDE({ 0, 4 }, { 1, 0 }, { 3, 1 }),
+        .negative = SIDE({ 0, 3 }, { 2, 2 }),
     };
 }
 
@@ -89,7 +95,8 @@ static void walks_go_both_ways_and_mind_the_zero_bucket(void **state)
     static const struct {
         double lower, upper, count;
         int32_t index;
-    } want[] = { { -4, -2, 2, 2 }, { -1, -0.6, 3, 0 }, { -0.6, 0.6, 2, 0 }, { 0.6, 1, 4, 0 }, { 1, 2, 0, 1 }, { 4, 8, 1, 3 } };
+    } want[] = { { -4, -2, 2, 2 }, { -1, -0.6, 3, 0 }, { -0.6, 0.6, 2, 0 },
+                 { 0.6, 1, 4, 0 }, { 1, 2, 0, 1 },     { 4, 8, 1, 3 } };
     for (int descending = 0; descending < 2; descending++) {
         struct histogram_walk w;
         struct histogram_bucket b;
@@ -97,7 +104,8 @@ static void walks_go_both_ways_and_mind_the_zero_bucket(void **state)
         size_t n = 0;
         for (; histogram_walk_next(&w, &b); n++) {
             size_t i = descending ? ARRAY_LEN(want) - 1 - n : n;
-            assert_true(b.lower == want[i].lower && b.upper == want[i].upper && b.count == want[i].count);
+            assert_true(b.lower == want[i].lower && b.upper == want[i].upper &&
+                        b.count == want[i].count);
             assert_int_equal(b.index, want[i].index);
         }
         assert_int_equal(n, ARRAY_LEN(want));
@@ -111,7 +119,9 @@ static void a_bucket_too_small_for_a_number_is_at_zero(void **state)
     struct histogram_span span = { -5000, 1 };
     double one = 1;
     const struct float_side side = { &span, 1, &one, 1 };
-    const struct float_histogram h = { .zero_threshold = 1e-128, .count = 2, .positive = side, .negative = side };
+    const struct float_histogram h = {
+        .zero_threshold = 1e-128, .count = 2, .positive = side, .negative = side
+    };
     struct histogram_walk w;
     struct histogram_bucket b;
     histogram_walk_start(&w, &h, false);
@@ -125,9 +135,12 @@ static void text_shows_populated_buckets(void **state)
     struct float_histogram h = two_sided();
     text_is(&h, "{count:12, sum:18.4, [-4,-2):2, [-1,-0.5):3, [-0.6,0.6]:2, (0.5,1]:4, (4,8]:1}");
     const double bounds[] = { -1, 5 };
-    struct float_histogram custom = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 6, .sum = 1e21,
+    struct float_histogram custom = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                      .count = 6,
+                                      .sum = 1e21,
                                       .positive = SIDE({ 0, 1 }, { 1, 2 }, { 2, 3 }),
-                                      .custom_values = bounds, .custom_values_count = 2 };
+                                      .custom_values = bounds,
+                                      .custom_values_count = 2 };
     text_is(&custom, "{count:6, sum:1e+21, [-Inf,-1]:1, (-1,5]:2, (5,+Inf]:3}");
 }
 
@@ -147,8 +160,12 @@ static void equal_layouts_add_in_place(void **state)
 static void other_layouts_and_schemas_meet_at_the_lower(void **state)
 {
     (void)state;
-    struct float_histogram h = { .schema = 1, .count = 6, .sum = 1, .positive = SIDE({ 1, 1 }, { 2, 2 }, { 3, 3 }) };
-    struct float_histogram other = { .schema = 0, .count = 15, .sum = 2, .positive = SIDE({ -1, 4 }, { 1, 5 }, { 7, 6 }) };
+    struct float_histogram h = {
+        .schema = 1, .count = 6, .sum = 1, .positive = SIDE({ 1, 1 }, { 2, 2 }, { 3, 3 })
+    };
+    struct float_histogram other = {
+        .schema = 0, .count = 15, .sum = 2, .positive = SIDE({ -1, 4 }, { 1, 5 }, { 7, 6 })
+    };
     assert_true(float_histogram_add(&arena, &h, &other, NULL));
     assert_int_equal(h.schema, 0);
     text_is(&h, "{count:21, sum:3, (0.25,0.5]:4, (1,2]:8, (2,4]:3, (64,128]:6}");
@@ -160,9 +177,14 @@ static void other_layouts_and_schemas_meet_at_the_lower(void **state)
 static void zero_thresholds_are_raised_past_populated_buckets(void **state)
 {
     (void)state;
-    struct float_histogram h = { .zero_threshold = 1e-3, .zero_count = 1, .count = 10,
-                                 .positive = SIDE({ 0, 2 }, { 1, 3 }), .negative = SIDE({ 2, 4 }) };
-    struct float_histogram other = { .zero_threshold = 0.6, .zero_count = 5, .count = 7, .positive = SIDE({ 2, 2 }) };
+    struct float_histogram h = { .zero_threshold = 1e-3,
+                                 .zero_count = 1,
+                                 .count = 10,
+                                 .positive = SIDE({ 0, 2 }, { 1, 3 }),
+                                 .negative = SIDE({ 2, 4 }) };
+    struct float_histogram other = {
+        .zero_threshold = 0.6, .zero_count = 5, .count = 7, .positive = SIDE({ 2, 2 })
+    };
     assert_true(float_histogram_add(&arena, &h, &other, NULL));
     text_is(&h, "{count:17, sum:0, [-4,-2):4, [-1,1]:8, (1,2]:3, (2,4]:2}");
     /* A bucket that is there but empty does not push the threshold. */
@@ -176,10 +198,17 @@ static void custom_bounds_are_intersected(void **state)
 {
     (void)state;
     const double x[] = { 1, 2, 3, 5 }, y[] = { 2, 4, 5 };
-    struct float_histogram h = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 15, .custom_values = x, .custom_values_count = 4,
-                                 .positive = SIDE({ 0, 1 }, { 1, 2 }, { 2, 3 }, { 3, 4 }, { 4, 5 }) };
-    struct float_histogram other = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 100, .custom_values = y,
-                                     .custom_values_count = 3, .positive = SIDE({ 0, 10 }, { 1, 20 }, { 3, 70 }) };
+    struct float_histogram h = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                 .count = 15,
+                                 .custom_values = x,
+                                 .custom_values_count = 4,
+                                 .positive =
+                                     SIDE({ 0, 1 }, { 1, 2 }, { 2, 3 }, { 3, 4 }, { 4, 5 }) };
+    struct float_histogram other = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                     .count = 100,
+                                     .custom_values = y,
+                                     .custom_values_count = 3,
+                                     .positive = SIDE({ 0, 10 }, { 1, 20 }, { 3, 70 }) };
     struct histogram_notes notes;
     struct float_histogram before;
     float_histogram_copy(&arena, &h, &before);
@@ -198,8 +227,10 @@ static void hints_are_joined(void **state)
         enum counter_reset_hint x, y, want;
         bool collision;
     } cases[] = {
-        { RESET_NO, RESET_NO, RESET_NO, false },          { RESET_GAUGE, RESET_YES, RESET_GAUGE, false },
-        { RESET_UNKNOWN, RESET_YES, RESET_UNKNOWN, false }, { RESET_NO, RESET_YES, RESET_UNKNOWN, true },
+        { RESET_NO, RESET_NO, RESET_NO, false },
+        { RESET_GAUGE, RESET_YES, RESET_GAUGE, false },
+        { RESET_UNKNOWN, RESET_YES, RESET_UNKNOWN, false },
+        { RESET_NO, RESET_YES, RESET_UNKNOWN, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct float_histogram x = two_sided(), y = two_sided();
@@ -215,16 +246,24 @@ static void hints_are_joined(void **state)
 static void compensation_keeps_what_rounding_loses(void **state)
 {
     (void)state;
-    struct float_histogram h = { .zero_threshold = 0.001, .count = 1e16, .zero_count = 1e16, .sum = 1e16,
+    struct float_histogram h = { .zero_threshold = 0.001,
+                                 .count = 1e16,
+                                 .zero_count = 1e16,
+                                 .sum = 1e16,
                                  .positive = SIDE({ 1, 1e16 }) };
-    struct float_histogram one = { .schema = 1, .zero_threshold = 0.001, .count = 1, .zero_count = 1, .sum = 1,
+    struct float_histogram one = { .schema = 1,
+                                   .zero_threshold = 0.001,
+                                   .count = 1,
+                                   .zero_count = 1,
+                                   .sum = 1,
                                    .positive = SIDE({ 1, 1 }, { 3, 1 }) };
     struct float_histogram c;
     float_histogram_kahan_init(&arena, &h, &c);
     for (int i = 0; i < 10; i++)
         assert_true(float_histogram_kahan_add(&arena, &h, &c, &one, NULL));
     float_histogram_kahan_finish(&h, &c);
-    text_is(&h, "{count:1.000000000000001e+16, sum:1.000000000000001e+16, [-0.001,0.001]:1.000000000000001e+16, "
+    text_is(&h, "{count:1.000000000000001e+16, sum:1.000000000000001e+16, "
+                "[-0.001,0.001]:1.000000000000001e+16, "
                 "(1,2]:1.000000000000001e+16, (2,4]:10}");
 }
 
@@ -262,9 +301,11 @@ static void int_and_float_forms_reduce_alike(void **state)
     struct rng rng;
     rng_seed(&rng, 7);
     for (int round = 0; round < 200; round++) {
-        struct histogram_span spans[4] = { { (int32_t)rng_below(&rng, 40) - 20, (uint32_t)rng_below(&rng, 5) } };
+        struct histogram_span spans[4] = { { (int32_t)rng_below(&rng, 40) - 20,
+                                             (uint32_t)rng_below(&rng, 5) } };
         for (size_t i = 1; i < ARRAY_LEN(spans); i++)
-            spans[i] = (struct histogram_span){ (int32_t)rng_below(&rng, 4), (uint32_t)rng_below(&rng, 5) };
+            spans[i] = (struct histogram_span){ (int32_t)rng_below(&rng, 4),
+                                                (uint32_t)rng_below(&rng, 5) };
         int64_t deltas[16], count = 0, total = 0;
         size_t n = 0;
         for (size_t i = 0; i < ARRAY_LEN(spans); i++)
@@ -273,7 +314,9 @@ static void int_and_float_forms_reduce_alike(void **state)
                 deltas[n++] = next - count;
                 total += count = next;
             }
-        struct int_histogram ints = { .schema = 3, .count = (uint64_t)total, .positive = { spans, 4, deltas, n } };
+        struct int_histogram ints = { .schema = 3,
+                                      .count = (uint64_t)total,
+                                      .positive = { spans, 4, deltas, n } };
         struct err err = { 0 };
         assert_true(int_histogram_check(&ints, &err));
         int32_t to = (int32_t)rng_below(&rng, 6) - 2;
@@ -298,8 +341,9 @@ static bool is_reset(struct float_histogram cur, struct float_histogram prev)
 static void resets_are_seen(void **state)
 {
     (void)state;
-    struct float_histogram base = { .zero_threshold = 0.001, .zero_count = 1, .count = 10,
-                                    .positive = SIDE({ 1, 4 }, { 2, 5 }) };
+    struct float_histogram base = {
+        .zero_threshold = 0.001, .zero_count = 1, .count = 10, .positive = SIDE({ 1, 4 }, { 2, 5 })
+    };
     assert_false(is_reset(base, base));
     struct float_histogram cur = base;
     cur.hint = RESET_YES;
@@ -339,10 +383,16 @@ static void resets_of_custom_buckets_compare_common_bounds(void **state)
 {
     (void)state;
     const double x[] = { 1, 2 }, y[] = { 2, 3 };
-    struct float_histogram cur = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 10, .custom_values = x,
-                                   .custom_values_count = 2, .positive = SIDE({ 0, 3 }, { 1, 3 }, { 2, 4 }) };
-    struct float_histogram prev = { .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = 9, .custom_values = y,
-                                    .custom_values_count = 2, .positive = SIDE({ 0, 6 }, { 1, 1 }, { 2, 2 }) };
+    struct float_histogram cur = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                   .count = 10,
+                                   .custom_values = x,
+                                   .custom_values_count = 2,
+                                   .positive = SIDE({ 0, 3 }, { 1, 3 }, { 2, 4 }) };
+    struct float_histogram prev = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                    .count = 9,
+                                    .custom_values = y,
+                                    .custom_values_count = 2,
+                                    .positive = SIDE({ 0, 6 }, { 1, 1 }, { 2, 2 }) };
     assert_false(is_reset(cur, prev));
     prev.positive.buckets[0] = 7;
     assert_true(is_reset(cur, prev));
@@ -364,34 +414,47 @@ static void outside_data_is_checked(void **state)
     struct err err = { 0 };
     assert_true(float_histogram_check(&h, &err));
     h.positive.buckets_count = 2;
-    check_refuses(h, "positive side: spans need 3 buckets, have 2 buckets: histogram spans specify different number "
+    check_refuses(h, "positive side: spans need 3 buckets, have 2 buckets: histogram spans specify "
+                     "different number "
                      "of buckets than provided");
     h = two_sided();
     h.negative.buckets[1] = -1;
-    check_refuses(h, "negative side: bucket number 2 has observation count of -1: histogram has a bucket whose "
-                     "observation count is negative");
+    check_refuses(
+        h,
+        "negative side: bucket number 2 has observation count of -1: histogram has a bucket whose "
+        "observation count is negative");
     h = two_sided();
     h.schema = 9;
-    check_refuses(h, "histogram has an invalid schema, which must be between -4 and 8 for exponential buckets, or -53 "
+    check_refuses(h, "histogram has an invalid schema, which must be between -4 and 8 for "
+                     "exponential buckets, or -53 "
                      "for custom buckets, got schema 9");
     const double falling[] = { 2, 1 };
-    h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = falling, .custom_values_count = 2 };
-    check_refuses(h, "custom buckets: previous bound is 2.000000 and current is 1.000000: histogram custom bounds must "
+    h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                  .custom_values = falling,
+                                  .custom_values_count = 2 };
+    check_refuses(h, "custom buckets: previous bound is 2.000000 and current is 1.000000: "
+                     "histogram custom bounds must "
                      "be in strictly increasing order");
     const double none[] = { normal_nan() }, lowest[] = { -INFINITY, 1 };
     h.custom_values = lowest;
     assert_true(float_histogram_check(&h, &err));
-    h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = none, .custom_values_count = 1 };
+    h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                  .custom_values = none,
+                                  .custom_values_count = 1 };
     check_refuses(h, "custom buckets: histogram custom bounds must not be NaN");
-    check_refuses((struct float_histogram){ .count = -1 }, "observation count is  -1: histogram's observation count is negative");
+    check_refuses((struct float_histogram){ .count = -1 },
+                  "observation count is  -1: histogram's observation count is negative");
     check_refuses((struct float_histogram){ .zero_count = -1 },
-                  "zero bucket has observation count of -1: histogram has a bucket whose observation count is negative");
+                  "zero bucket has observation count of -1: histogram has a bucket whose "
+                  "observation count is negative");
     int64_t deltas[] = { 2, -1 };
     struct histogram_span span = { 0, 2 };
     struct int_histogram ints = { .count = 4, .positive = { &span, 1, deltas, 2 } };
     assert_false(int_histogram_check(&ints, &err));
-    assert_string_equal(err.text, "3 observations found in buckets, but the Count field is 4: histogram's observation "
-                                  "count should equal the number of observations found in the buckets (in absence of NaN)");
+    assert_string_equal(
+        err.text,
+        "3 observations found in buckets, but the Count field is 4: histogram's observation "
+        "count should equal the number of observations found in the buckets (in absence of NaN)");
     ints.sum = normal_nan();
     assert_true(int_histogram_check(&ints, &err));
 }
@@ -427,7 +490,8 @@ static void a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer(void *
     (void)state;
     for (size_t buckets = 1; buckets <= 3; buckets += 2)
         for (int descending = 0; descending < 2; descending++) {
-            const struct float_side damaged = { &(struct histogram_span){ 0, 2 }, 1, (double[]){ 1, 1, 1 }, buckets };
+            const struct float_side damaged = { &(struct histogram_span){ 0, 2 }, 1,
+                                                (double[]){ 1, 1, 1 }, buckets };
             struct float_histogram h = { .positive = damaged, .negative = damaged };
             struct histogram_walk w;
             struct histogram_bucket b;
@@ -448,7 +512,8 @@ static void a_copy_shares_no_array(void **state)
     h.custom_values_count = 1;
     float_histogram_copy(&arena, &h, &copy);
     assert_true(float_histogram_eq(&h, &copy));
-    assert_true(copy.custom_values != h.custom_values && copy.positive.spans != h.positive.spans && copy.negative.spans != h.negative.spans);
+    assert_true(copy.custom_values != h.custom_values && copy.positive.spans != h.positive.spans &&
+                copy.negative.spans != h.negative.spans);
 }
 
 int main(void)

@@ -1,22 +1,23 @@
 /* Label sets: normal form, order, hashes, text. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
+#include "model/labels.h"
 #include "json/reader.h"
 #include "json/writer.h"
-#include "model/labels.h"
 
 #define L(name, value) { STR_INIT(name), STR_INIT(value) }
 
 static void normal_form_is_sorted_unique_and_without_empty_values(void **state)
 {
     (void)state;
-    struct label v[] = { L("b", "1"), L("a", "old"), L("c", ""), L("a", "new"), L("b", ""), L("d", "x") };
+    struct label v[] = { L("b", "1"),   L("a", "old"), L("c", ""),
+                         L("a", "new"), L("b", ""),    L("d", "x") };
     struct labels ls = labels_normalize(v, ARRAY_LEN(v));
     assert_int_equal(ls.n, 2);
     assert_true(str_eq(ls.v[0].name, STR("a")));
@@ -56,8 +57,8 @@ static void large_sets_sort_as_small_ones(void **state)
 static void order_puts_fewer_labels_first(void **state)
 {
     (void)state;
-    struct label a[] = { L("z", "9") }, b[] = { L("a", "1"), L("b", "1") }, c[] = { L("a", "1"), L("c", "1") },
-                 d[] = { L("a", "2"), L("b", "1") };
+    struct label a[] = { L("z", "9") }, b[] = { L("a", "1"), L("b", "1") },
+                 c[] = { L("a", "1"), L("c", "1") }, d[] = { L("a", "2"), L("b", "1") };
     struct labels la = { a, 1 }, lb = { b, 2 }, lc = { c, 2 }, ld = { d, 2 };
     assert_true(labels_cmp(la, lb) < 0);
     assert_true(labels_cmp(lc, lb) < 0); /* lacks "b" */
@@ -109,7 +110,8 @@ static void text_quotes_values_and_odd_names(void **state)
     buf_byte(&b, ' ');
     labels_write_prometheus(&b, (struct labels){ v, 2 });
     labels_write(&b, (struct labels){ NULL, 0 });
-    assert_string_equal(b.p, "{a=\"x\\n\\\"y\\\"\", b.c=\"é\"} {a=\"x\\n\\\"y\\\"\", \"b.c\"=\"é\"}{}");
+    assert_string_equal(b.p,
+                        "{a=\"x\\n\\\"y\\\"\", b.c=\"é\"} {a=\"x\\n\\\"y\\\"\", \"b.c\"=\"é\"}{}");
     buf_deinit(&b);
 }
 
@@ -144,7 +146,8 @@ static void names_follow_both_schemes(void **state)
 static void sets_of_every_size_keep_the_last_value_of_each_name(void **state)
 {
     (void)state;
-    static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+/";
+    static const char letters[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+/";
     struct rng rng;
     rng_seed(&rng, 2);
     for (size_t round = 0; round < 4 * 64; round++) {
@@ -152,13 +155,17 @@ static void sets_of_every_size_keep_the_last_value_of_each_name(void **state)
         struct str want[20] = { 0 };
         size_t n = round / 4, swap = (size_t)rng_below(&rng, 64), kept = 0;
         for (size_t i = 0; i < n; i++) { /* at random, in order, and in order but for one */
-            size_t name = round % 4 < 2 || (round % 4 == 3 && i == swap % n) ? (size_t)rng_below(&rng, 20) : i * 20 / n;
-            v[i] = (struct label){ str_of(letters + name, 1), want[name] = str_of(letters + i, rng_below(&rng, 8) > 0) };
+            size_t name = round % 4 < 2 || (round % 4 == 3 && i == swap % n)
+                              ? (size_t)rng_below(&rng, 20)
+                              : i * 20 / n;
+            v[i] = (struct label){ str_of(letters + name, 1),
+                                   want[name] = str_of(letters + i, rng_below(&rng, 8) > 0) };
         }
         struct labels ls = labels_normalize(v, n);
         for (size_t name = 0; name < 20; name++)
             if (want[name].n)
-                assert_true(kept < ls.n && ls.v[kept].name.p == letters + name && ls.v[kept++].value.p == want[name].p);
+                assert_true(kept < ls.n && ls.v[kept].name.p == letters + name &&
+                            ls.v[kept++].value.p == want[name].p);
         assert_int_equal(ls.n, kept);
     }
 }
@@ -176,9 +183,14 @@ static void both_orders_are_total(void **state)
         size_t n;
         int rank; /* in Alertmanager's order; the rows are in Prometheus's */
     } rows[] = {
-        { { L("", "") }, 0, 0 },                { { L("a", "1") }, 1, 3 },              { { L("a", "1"), L("b", "1") }, 2, 6 },
-        { { L("a", "1"), L("b", "2") }, 2, 7 }, { { L("a", "1"), L("c", "1") }, 2, 5 }, { { L("a", "2") }, 1, 4 },
-        { { L("b", "1") }, 1, 2 },              { { L("c", "1") }, 1, 1 },
+        { { L("", "") }, 0, 0 },
+        { { L("a", "1") }, 1, 3 },
+        { { L("a", "1"), L("b", "1") }, 2, 6 },
+        { { L("a", "1"), L("b", "2") }, 2, 7 },
+        { { L("a", "1"), L("c", "1") }, 2, 5 },
+        { { L("a", "2") }, 1, 4 },
+        { { L("b", "1") }, 1, 2 },
+        { { L("c", "1") }, 1, 1 },
     };
     for (int i = 0; i < (int)ARRAY_LEN(rows); i++)
         for (int k = 0; k < (int)ARRAY_LEN(rows); k++) {
@@ -195,7 +207,9 @@ static void protobuf_has_a_message_for_each_label(void **state)
     const struct label v[] = { L("a", "1"), L("bb", "22") };
     struct buf b = { 0 };
     labels_write_pb(&b, 3, (struct labels){ v, 2 });
-    assert_true(str_eq(buf_view(&b), STR("\x1a\6\n\1a\x12\1" "1\x1a\10\n\2bb\x12\2" "22")));
+    assert_true(str_eq(buf_view(&b), STR("\x1a\6\n\1a\x12\1"
+                                         "1\x1a\10\n\2bb\x12\2"
+                                         "22")));
     buf_deinit(&b);
 }
 

@@ -1,9 +1,9 @@
 /* Matchers: what they match, how they print, which parser decides, what lists own. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/matcher.h"
 #include "model/matcher_effort.h"
@@ -27,7 +27,8 @@ static int teardown(void **state)
     return 0;
 }
 
-static struct matchers parse(enum matcher_mode mode, const char *text, struct matcher_notice *notice)
+static struct matchers parse(enum matcher_mode mode, const char *text,
+                             struct matcher_notice *notice)
 {
     struct matchers ms;
     struct err err = { 0 };
@@ -54,8 +55,8 @@ static void a_missing_label_is_the_empty_value(void **state)
         const char *text;
         bool matches;
     } cases[] = {
-        { "b=\"\"", true },  { "b!=\"\"", false }, { "b=~\".*\"", true }, { "b!~\".+\"", true },
-        { "a=xy", true },    { "a=~x", false },    { "a=~\"x.\"", true }, { "a!~\"x.\"", false },
+        { "b=\"\"", true },    { "b!=\"\"", false }, { "b=~\".*\"", true }, { "b!~\".+\"", true },
+        { "a=xy", true },      { "a=~x", false },    { "a=~\"x.\"", true }, { "a!~\"x.\"", false },
         { "a=xy,b=c", false }, { "", true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -77,7 +78,8 @@ static void a_dot_does_not_match_a_newline(void **state)
 static void names_with_reserved_runes_are_printed_quoted(void **state)
 {
     (void)state;
-    struct matchers ms = parse(MATCHER_UTF8, "\"a b\"=\"\\t\\n\",c=\"\\t\\n\\\"\\\\\",d=~\"x|y\"", NULL);
+    struct matchers ms =
+        parse(MATCHER_UTF8, "\"a b\"=\"\\t\\n\",c=\"\\t\\n\\\"\\\\\",d=~\"x|y\"", NULL);
     struct buf b = { 0 };
     matchers_write(&b, &ms);
     assert_string_equal(b.p, "{\"a b\"=\"\\t\\n\",c=\"\t\\n\\\"\\\\\",d=~\"x|y\"}");
@@ -143,8 +145,10 @@ static void order_is_name_value_operator(void **state)
 static void sets_are_equal_in_order_operator_name_and_value(void **state)
 {
     (void)state;
-    struct matcher v[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") }, { .op = MATCH_NE, .name = STR("b"), .value = STR("2") } };
-    const struct matcher other[] = { { .op = MATCH_NE, .name = STR("a"), .value = STR("1") }, { .op = MATCH_EQ, .name = STR("b"), .value = STR("1") },
+    struct matcher v[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
+                           { .op = MATCH_NE, .name = STR("b"), .value = STR("2") } };
+    const struct matcher other[] = { { .op = MATCH_NE, .name = STR("a"), .value = STR("1") },
+                                     { .op = MATCH_EQ, .name = STR("b"), .value = STR("1") },
                                      { .op = MATCH_EQ, .name = STR("a"), .value = STR("2") } };
     const struct matchers set = { v, 2 }, shorter = { v, 1 };
     assert_true(matchers_eq(&set, &set));
@@ -163,7 +167,8 @@ static void a_list_past_its_share_of_steps_matches_by_no_operator(void **state)
     const struct labels ls = { &l, 1 };
     struct matchers ms;
     struct err err = { 0 };
-    assert_true(matchers_parse(&arena, MATCHER_UTF8, STR("{a=~\"a.c\",a=\"abc\",a!~\"x.z\"}"), &ms, NULL, &err));
+    assert_true(matchers_parse(&arena, MATCHER_UTF8, STR("{a=~\"a.c\",a=\"abc\",a!~\"x.z\"}"), &ms,
+                               NULL, &err));
     size_t shares = REGEX_STEPS_MAX / (regex_steps(ms.v[0].re, 3) + regex_steps(ms.v[2].re, 3));
     assert_true(matchers_match_bounded(&ms, ls, shares));
     assert_false(matchers_match_bounded(&ms, ls, shares + 1));
@@ -180,10 +185,11 @@ static void json_has_two_flags_for_the_operator(void **state)
     struct json_writer w;
     json_writer_init(&w, &b);
     matchers_write_json(&w, ms.v, ms.n);
-    assert_string_equal(b.p, "[{\"isEqual\":true,\"isRegex\":false,\"name\":\"a\",\"value\":\"1\"},"
-                             "{\"isEqual\":false,\"isRegex\":false,\"name\":\"b\",\"value\":\"2\"},"
-                             "{\"isEqual\":true,\"isRegex\":true,\"name\":\"c\",\"value\":\"3\"},"
-                             "{\"isEqual\":false,\"isRegex\":true,\"name\":\"d\",\"value\":\"4\"}]");
+    assert_string_equal(b.p,
+                        "[{\"isEqual\":true,\"isRegex\":false,\"name\":\"a\",\"value\":\"1\"},"
+                        "{\"isEqual\":false,\"isRegex\":false,\"name\":\"b\",\"value\":\"2\"},"
+                        "{\"isEqual\":true,\"isRegex\":true,\"name\":\"c\",\"value\":\"3\"},"
+                        "{\"isEqual\":false,\"isRegex\":true,\"name\":\"d\",\"value\":\"4\"}]");
     buf_deinit(&b);
     matchers_deinit(&ms);
 }
@@ -198,9 +204,11 @@ static void a_message_is_read_back_and_its_dot_matches_a_newline(void **state)
     for (size_t i = 0; i < ms.n; i++) {
         buf_reset(&b);
         matcher_message_write(&b, 3, &ms.v[i]);
-        assert_true(matcher_message_read(str_from(buf_view(&b), 2), &m, &err) && matcher_eq(&m, &ms.v[i]));
+        assert_true(matcher_message_read(str_from(buf_view(&b), 2), &m, &err) &&
+                    matcher_eq(&m, &ms.v[i]));
         assert_int_equal(m.re != NULL, i >= 2);
-        assert_int_equal(matcher_matches_value(&m, STR("\n")), m.op == MATCH_NE || m.op == MATCH_RE);
+        assert_int_equal(matcher_matches_value(&m, STR("\n")),
+                         m.op == MATCH_NE || m.op == MATCH_RE);
         matcher_deinit(&m);
         assert_null(m.re);
     }

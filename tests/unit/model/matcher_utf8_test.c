@@ -1,9 +1,9 @@
 /* The UTF-8 matcher parser: positions and words of its errors, quoting, braces. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/matcher.h"
 
@@ -43,7 +43,8 @@ static void good_lists_are_taken(void **state)
     printed_is(" { } ", "{}");
     printed_is("{a=b,}", "{a=\"b\"}");
     printed_is("a = b , \"c d\" !~ \"e\\u00e9\\n\"", "{a=\"b\",\"c d\"!~\"e\xC3\xA9\\n\"}");
-    printed_is("\xC3\xA9=\xC3\xA9\xE2\x80\x83", "{\xC3\xA9=\"\xC3\xA9\"}"); /* an em space ends the value */
+    printed_is("\xC3\xA9=\xC3\xA9\xE2\x80\x83",
+               "{\xC3\xA9=\"\xC3\xA9\"}"); /* an em space ends the value */
 }
 
 static void errors_say_where_and_what(void **state)
@@ -52,10 +53,13 @@ static void errors_say_where_and_what(void **state)
     error_is("=", "0:1: unexpected =: expected label name");
     error_is("a", "end of input: expected an operator such as '=', '!=', '=~' or '!~'");
     error_is("a b", "2:3: unexpected b: expected an operator such as '=', '!=', '=~' or '!~'");
-    error_is("\xC3\xA9=\xC3\xA9 x", "4:5: unexpected x: expected a comma or close brace"); /* columns are runes */
+    error_is("\xC3\xA9=\xC3\xA9 x",
+             "4:5: unexpected x: expected a comma or close brace"); /* columns are runes */
     error_is("a=b,=", "4:5: unexpected =: expected a matcher or close brace after comma");
-    error_is("a!b", "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
-    error_is("a!", "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
+    error_is("a!b",
+             "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
+    error_is("a!",
+             "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
     error_is("a=\"b", "2:4: \"b: missing end \": expected label value");
     error_is("~a", "0:1: ~: invalid input");
     error_is("a=\"\\z\"", "2:6: \"\\z\": invalid input");

@@ -1,9 +1,9 @@
 /* Relabeling: checks of rules, and what the recorded cases do not show: sharing, order, limits of names. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/relabel.h"
 
@@ -24,11 +24,11 @@ static int teardown(void **state)
 }
 
 static const struct str one_source[] = { STR_INIT("a") };
-#define FROM_A .source_labels = one_source, .source_labels_count = 1
-#define ACTION(name) .action_text = STR_INIT(name), .has_action = true
-#define REGEX(text) .regex_text = STR_INIT(text), .has_regex = true
+#define FROM_A            .source_labels = one_source, .source_labels_count = 1
+#define ACTION(name)      .action_text = STR_INIT(name), .has_action = true
+#define REGEX(text)       .regex_text = STR_INIT(text), .has_regex = true
 #define REPLACEMENT(text) .replacement = STR_INIT(text), .has_replacement = true
-#define TARGET(text) .target_label = STR_INIT(text)
+#define TARGET(text)      .target_label = STR_INIT(text)
 
 static void bad_rules_are_refused_in_upstreams_words(void **state)
 {
@@ -38,22 +38,42 @@ static void bad_rules_are_refused_in_upstreams_words(void **state)
         enum name_validation names;
         const char *error;
     } cases[] = {
-        { { .action_text = STR_INIT(""), .has_action = true }, NAMES_UTF8, "relabel action cannot be empty" },
+        { { .action_text = STR_INIT(""), .has_action = true },
+          NAMES_UTF8,
+          "relabel action cannot be empty" },
         { { ACTION("foo") }, NAMES_UTF8, "unknown relabel action \"foo\"" },
-        { { ACTION("hashmod"), TARGET("x") }, NAMES_UTF8, "relabel configuration for hashmod requires non-zero modulus" },
-        { { FROM_A }, NAMES_UTF8, "relabel configuration for replace action requires 'target_label' value" },
-        { { ACTION("DropEqual") }, NAMES_UTF8, "relabel configuration for dropequal action requires 'target_label' value" },
+        { { ACTION("hashmod"), TARGET("x") },
+          NAMES_UTF8,
+          "relabel configuration for hashmod requires non-zero modulus" },
+        { { FROM_A },
+          NAMES_UTF8,
+          "relabel configuration for replace action requires 'target_label' value" },
+        { { ACTION("DropEqual") },
+          NAMES_UTF8,
+          "relabel configuration for dropequal action requires 'target_label' value" },
         { { TARGET("a-b") }, NAMES_LEGACY, "\"a-b\" is invalid 'target_label' for replace action" },
-        { { TARGET("${1}-b") }, NAMES_LEGACY, "\"${1}-b\" is invalid 'target_label' for replace action" },
-        { { ACTION("lowercase"), TARGET("x"), REPLACEMENT("y") }, NAMES_UTF8,
+        { { TARGET("${1}-b") },
+          NAMES_LEGACY,
+          "\"${1}-b\" is invalid 'target_label' for replace action" },
+        { { ACTION("lowercase"), TARGET("x"), REPLACEMENT("y") },
+          NAMES_UTF8,
           "'replacement' can not be set for lowercase action" },
-        { { ACTION("labelmap"), REPLACEMENT("a b") }, NAMES_LEGACY, "\"a b\" is invalid 'replacement' for labelmap action" },
-        { { ACTION("labelmap"), REPLACEMENT("") }, NAMES_UTF8, "\"\" is invalid 'replacement' for labelmap action" },
-        { { ACTION("keepequal"), TARGET("x"), REGEX("(.*)") }, NAMES_UTF8,
-          "keepequal action requires only 'source_labels' and `target_label`, and no other fields" },
-        { { ACTION("labeldrop"), FROM_A, REGEX("x") }, NAMES_UTF8,
+        { { ACTION("labelmap"), REPLACEMENT("a b") },
+          NAMES_LEGACY,
+          "\"a b\" is invalid 'replacement' for labelmap action" },
+        { { ACTION("labelmap"), REPLACEMENT("") },
+          NAMES_UTF8,
+          "\"\" is invalid 'replacement' for labelmap action" },
+        { { ACTION("keepequal"), TARGET("x"), REGEX("(.*)") },
+          NAMES_UTF8,
+          "keepequal action requires only 'source_labels' and `target_label`, and no other "
+          "fields" },
+        { { ACTION("labeldrop"), FROM_A, REGEX("x") },
+          NAMES_UTF8,
           "labeldrop action requires only 'regex', and no other fields" },
-        { { ACTION("keep"), REGEX("a(") }, NAMES_UTF8, "error parsing regexp: missing closing ): `^(?s:a()$`" },
+        { { ACTION("keep"), REGEX("a(") },
+          NAMES_UTF8,
+          "error parsing regexp: missing closing ): `^(?s:a()$`" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct relabel_rule rule = cases[i].rule;
@@ -73,7 +93,8 @@ static void legacy_names_may_hold_variables(void **state)
     relabel_rule_deinit(&rule);
 }
 
-static struct labels apply(struct relabel_rule rule, enum name_validation names, struct labels in, bool *kept)
+static struct labels apply(struct relabel_rule rule, enum name_validation names, struct labels in,
+                           bool *kept)
 {
     struct err err = { 0 };
     struct labels out = { 0 };
@@ -92,14 +113,16 @@ static void text_is(struct labels ls, const char *want)
     buf_deinit(&b);
 }
 
-static struct label input_v[] = { { STR_INIT("a"), STR_INIT("x") }, { STR_INIT("c"), STR_INIT("x") } };
+static struct label input_v[] = { { STR_INIT("a"), STR_INIT("x") },
+                                  { STR_INIT("c"), STR_INIT("x") } };
 static const struct labels input = { input_v, 2 };
 
 static void an_untouched_set_is_given_back_as_it_is(void **state)
 {
     (void)state;
     bool kept;
-    struct labels out = apply((struct relabel_rule){ ACTION("keep"), FROM_A, REGEX("x|y") }, NAMES_UTF8, input, &kept);
+    struct labels out = apply((struct relabel_rule){ ACTION("keep"), FROM_A, REGEX("x|y") },
+                              NAMES_UTF8, input, &kept);
     assert_true(kept);
     assert_ptr_equal(out.v, input.v);
     out = apply((struct relabel_rule){ FROM_A, TARGET("c") }, NAMES_UTF8, input, &kept);
@@ -110,9 +133,13 @@ static void the_input_is_never_written(void **state)
 {
     (void)state;
     bool kept;
-    text_is(apply((struct relabel_rule){ FROM_A, TARGET("b") }, NAMES_UTF8, input, &kept), "{a=\"x\", b=\"x\", c=\"x\"}");
-    text_is(apply((struct relabel_rule){ TARGET("a"), REPLACEMENT("") }, NAMES_UTF8, input, &kept), "{c=\"x\"}");
-    text_is(apply((struct relabel_rule){ ACTION("labeldrop"), REGEX(".") }, NAMES_UTF8, input, &kept), "{}");
+    text_is(apply((struct relabel_rule){ FROM_A, TARGET("b") }, NAMES_UTF8, input, &kept),
+            "{a=\"x\", b=\"x\", c=\"x\"}");
+    text_is(apply((struct relabel_rule){ TARGET("a"), REPLACEMENT("") }, NAMES_UTF8, input, &kept),
+            "{c=\"x\"}");
+    text_is(
+        apply((struct relabel_rule){ ACTION("labeldrop"), REGEX(".") }, NAMES_UTF8, input, &kept),
+        "{}");
     text_is(input, "{a=\"x\", c=\"x\"}");
 }
 
@@ -134,7 +161,8 @@ static void a_list_of_names_to_keep_may_be_longer_than_a_query_may(void **state)
     for (unsigned i = 0; i < 10000; i++)
         buf_printf(&names, "m%x_requests_in_flight_total|", i * 2654435761u);
     buf_c(&names, "x");
-    struct relabel_rule rule = { ACTION("keep"), FROM_A, .regex_text = buf_view(&names), .has_regex = true };
+    struct relabel_rule rule = { ACTION("keep"), FROM_A, .regex_text = buf_view(&names),
+                                 .has_regex = true };
     apply(rule, NAMES_UTF8, input, &kept);
     assert_true(kept);
     buf_deinit(&names);
@@ -153,18 +181,24 @@ static void case_changes_by_character(void **state)
 {
     (void)state;
     bool kept;
-    struct label v[] = { { STR_INIT("a"), STR_INIT("stra\xC3\x9F" "e \xC4\xB0\xC7\x86") } };
+    struct label v[] = { { STR_INIT("a"), STR_INIT("stra\xC3\x9F"
+                                                   "e \xC4\xB0\xC7\x86") } };
     struct labels in = { v, 1 };
-    text_is(apply((struct relabel_rule){ ACTION("uppercase"), FROM_A, TARGET("a") }, NAMES_UTF8, in, &kept),
-            "{a=\"STRA\xC3\x9F" "E \xC4\xB0\xC7\x84\"}");
-    text_is(apply((struct relabel_rule){ ACTION("lowercase"), FROM_A, TARGET("a") }, NAMES_UTF8, in, &kept),
-            "{a=\"stra\xC3\x9F" "e i\xC7\x86\"}");
+    text_is(apply((struct relabel_rule){ ACTION("uppercase"), FROM_A, TARGET("a") }, NAMES_UTF8, in,
+                  &kept),
+            "{a=\"STRA\xC3\x9F"
+            "E \xC4\xB0\xC7\x84\"}");
+    text_is(apply((struct relabel_rule){ ACTION("lowercase"), FROM_A, TARGET("a") }, NAMES_UTF8, in,
+                  &kept),
+            "{a=\"stra\xC3\x9F"
+            "e i\xC7\x86\"}");
 }
 
 static void the_first_rejection_ends_the_list(void **state)
 {
     (void)state;
-    struct relabel_rule rules[] = { { ACTION("drop"), FROM_A, REGEX("x") }, { TARGET("z"), REPLACEMENT("1") } };
+    struct relabel_rule rules[] = { { ACTION("drop"), FROM_A, REGEX("x") },
+                                    { TARGET("z"), REPLACEMENT("1") } };
     struct err err = { 0 };
     struct labels out;
     for (size_t i = 0; i < ARRAY_LEN(rules); i++)

@@ -7,12 +7,15 @@
 
 #include <cmocka.h>
 
-static const struct target_group *group_of(const char *source, const char *first, const char *second)
+static const struct target_group *group_of(const char *source, const char *first,
+                                           const char *second)
 {
     const struct label a = { STR("__address__"), str_c(first) }, b = { a.name, str_c(second) };
     const struct label common[] = { { STR("env"), STR("prod") }, { STR("zone"), STR("1") } };
     const struct labels targets[] = { { &a, 1 }, { &b, 1 } };
-    const struct target_group g = { .source = str_c(source), .labels = { common, 2 }, .targets = targets, .targets_count = 2 };
+    const struct target_group g = {
+        .source = str_c(source), .labels = { common, 2 }, .targets = targets, .targets_count = 2
+    };
     return target_group_new(&g);
 }
 
@@ -20,7 +23,8 @@ static void a_group_is_a_copy(void **state)
 {
     char address[] = "a:1";
     (void)state;
-    const struct target_group *g = group_of("s", address, "b:2"), *same = group_of("s", "a:1", "b:2");
+    const struct target_group *g = group_of("s", address, "b:2"),
+                              *same = group_of("s", "a:1", "b:2");
     address[0] = 'x';
     assert_true(str_eq(labels_get(g->targets[0], STR("__address__")), STR("a:1")));
     assert_true(str_eq(labels_get(g->targets[1], STR("__address__")), STR("b:2")));
@@ -35,7 +39,8 @@ static void a_group_is_a_copy(void **state)
 
 static void a_set_holds_its_groups_in_order_of_source(void **state)
 {
-    const struct target_group *groups[] = { group_of("z", "a:1", "b:1"), group_of("b", "c:1", "d:1") };
+    const struct target_group *groups[] = { group_of("z", "a:1", "b:1"),
+                                            group_of("b", "c:1", "d:1") };
     (void)state;
     const struct target_set *s = target_set_new(groups, 2), *empty = target_set_new(NULL, 0);
     target_group_release(groups[0]);
@@ -55,8 +60,9 @@ static void groups_differ_in_any_part(void **state)
     const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
     const struct labels ab[] = { { &a, 1 }, { &b, 1 } }, bb[] = { ab[1], ab[1] };
     const struct target_group groups[] = {
-        { STR("s"), ab[0], ab, 2, 0 }, { STR("t"), ab[0], ab, 2, 0 }, { STR("s"), ab[1], ab, 2, 0 },
-        { STR("s"), ab[0], bb, 2, 0 }, { STR("s"), ab[0], ab, 1, 0 }, { STR("s"), { 0 }, NULL, 0, 0 },
+        { STR("s"), ab[0], ab, 2, 0 }, { STR("t"), ab[0], ab, 2, 0 },
+        { STR("s"), ab[1], ab, 2, 0 }, { STR("s"), ab[0], bb, 2, 0 },
+        { STR("s"), ab[0], ab, 1, 0 }, { STR("s"), { 0 }, NULL, 0, 0 },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(groups); i++) {
@@ -72,10 +78,12 @@ static void groups_differ_in_any_part(void **state)
 static void a_name_that_is_the_same_slice_as_before_is_kept_once(void **state)
 {
     const char *name = "abc";
-    const struct label first[] = { { { name, 1 }, STR("1") } }, second[] = { { { name, 1 }, STR("2") }, { { name, 2 }, STR("3") } },
+    const struct label first[] = { { { name, 1 }, STR("1") } },
+                       second[] = { { { name, 1 }, STR("2") }, { { name, 2 }, STR("3") } },
                        third[] = { { { name, 1 }, STR("4") }, { { name, 3 }, STR("5") } };
     const struct labels targets[] = { { first, 1 }, { second, 2 }, { third, 2 } };
-    const struct target_group given = { .targets = targets, .targets_count = 3 }, *g = target_group_new(&given);
+    const struct target_group given = { .targets = targets, .targets_count = 3 },
+                              *g = target_group_new(&given);
     (void)state;
     assert_true(target_group_eq(g, &given));
     assert_ptr_not_equal(g->targets[0].v[0].name.p, name);

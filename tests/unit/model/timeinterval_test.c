@@ -1,9 +1,9 @@
 /* Time intervals: texts, errors, containment at the edges, printed forms. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/timeinterval.h"
 
@@ -26,8 +26,10 @@ static void errors_are_upstreams(void **state)
     error_is(interval_parse_weekdays, "Monday:friday:sunday",
              "couldn't parse range monday:friday:sunday, invalid format");
     error_is(interval_parse_days_of_month, "0", "0 is not a valid day of the month: out of range");
-    error_is(interval_parse_days_of_month, "1:32", "32 is not a valid day of the month: out of range");
-    error_is(interval_parse_days_of_month, "-1:5", "end day must be negative if start day is negative");
+    error_is(interval_parse_days_of_month, "1:32",
+             "32 is not a valid day of the month: out of range");
+    error_is(interval_parse_days_of_month, "-1:5",
+             "end day must be negative if start day is negative");
     error_is(interval_parse_days_of_month, "28:-1", "end day -1 is always before start day 28");
     error_is(interval_parse_days_of_month, "X", "strconv.Atoi: parsing \"x\": invalid syntax");
     error_is(interval_parse_days_of_month, "99999999999999999999",
@@ -96,7 +98,8 @@ static void days_count_from_both_ends_of_the_month(void **state)
     assert_true(on_day((struct interval_range){ -1, -1 }, feb_29));
     assert_false(on_day((struct interval_range){ -1, -1 }, feb_28));
     assert_true(on_day((struct interval_range){ 28, 31 }, feb_29));
-    assert_false(on_day((struct interval_range){ 30, 31 }, feb_29)); /* begins after the month: skipped */
+    assert_false(
+        on_day((struct interval_range){ 30, 31 }, feb_29)); /* begins after the month: skipped */
     assert_true(on_day((struct interval_range){ -31, -31 + 2 }, mar_1));
     assert_false(on_day((struct interval_range){ -31, -30 }, feb_28 - 27 * 86400));
 }
@@ -104,9 +107,12 @@ static void days_count_from_both_ends_of_the_month(void **state)
 static void the_zone_decides_what_day_it_is(void **state)
 {
     (void)state;
-    const struct str an_hour_east = STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0" "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2" "\0\0\16\20\0\0X\0");
+    const struct str an_hour_east = STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+                                        "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2"
+                                        "\0\0\16\20\0\0X\0");
     struct interval_range sunday = { 0, 0 }, hour = { 0, 60 };
-    struct time_interval iv = { .weekdays = { &sunday, 1, true }, .times = { &hour, 1, true },
+    struct time_interval iv = { .weekdays = { &sunday, 1, true },
+                                .times = { &hour, 1, true },
                                 .zone = zone_parse(STR("X"), an_hour_east, &(struct err){ 0 }) };
     const int64_t sunday_midnight_utc = 1704585600; /* 2024-01-07 */
     assert_false(time_interval_contains(&iv, sunday_midnight_utc));

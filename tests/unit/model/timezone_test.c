@@ -1,9 +1,9 @@
 /* Zones: TZif bytes made here, so that no test depends on the tzdata of the machine. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "model/timezone.h"
 
@@ -78,7 +78,8 @@ static struct zone *berlin(const char *rule)
     return z;
 }
 
-static void offset_is(const struct zone *z, int64_t unix_s, int32_t offset_s, const char *abbreviation)
+static void offset_is(const struct zone *z, int64_t unix_s, int32_t offset_s,
+                      const char *abbreviation)
 {
     struct zone_offset o;
     zone_at(z, unix_s, &o);
@@ -141,7 +142,8 @@ static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
     (void)state;
     struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
     struct civil gap = { .year = 2024, .month = 3, .day = 31, .hour = 2, .minute = 30 };
-    assert_int_equal(zone_from_civil(z, &gap).s, 1711848600); /* read with the summer offset's guess: 03:30 CEST */
+    assert_int_equal(zone_from_civil(z, &gap).s,
+                     1711848600); /* read with the summer offset's guess: 03:30 CEST */
     struct civil twice = { .year = 2024, .month = 10, .day = 27, .hour = 2, .minute = 30 };
     assert_int_equal(zone_from_civil(z, &twice).s, 1729992600);
     struct civil carried = { .year = 2024, .month = 13, .day = 32, .ns = 5 };
@@ -164,7 +166,8 @@ static void damaged_files_are_refused_at_every_length(void **state)
         assert_int_equal(err.code, ERR_CORRUPT);
     }
     struct err err = { 0 };
-    struct zone *z = zone_parse(STR("x"), str_of(b.p, data_end), &err); /* the rule may be missing */
+    struct zone *z =
+        zone_parse(STR("x"), str_of(b.p, data_end), &err); /* the rule may be missing */
     assert_non_null(z);
     zone_release(z);
     b.p[44 + 10 + 44 + 3 * 8] = 3; /* a transition to a type that is not there */
@@ -178,7 +181,8 @@ struct one_file {
     struct str path, bytes;
 };
 
-static bool one_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+static bool one_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                     struct err *err)
 {
     struct one_file *one = container_of(fs, struct one_file, fs);
     (void)flags;
@@ -202,7 +206,8 @@ static bool one_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct er
     return true;
 }
 
-static bool one_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+static bool one_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
+                     struct err *err)
 {
     (void)f;
     (void)err;
@@ -219,8 +224,11 @@ static void names_are_looked_up_as_go_does(void **state)
     struct shape shape = { berlin_times, berlin_types, 3, "CET-1CEST,M3.5.0,M10.5.0/3" };
     struct buf b = { 0 };
     make(&b, &shape);
-    struct one_file one = { .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
-                            .path = STR(ZONE_DIR "/Europe/Berlin"), .bytes = buf_view(&b) };
+    struct one_file one = {
+        .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
+        .path = STR(ZONE_DIR "/Europe/Berlin"),
+        .bytes = buf_view(&b)
+    };
     struct err err = { 0 };
     struct zone *z = zone_load(&one.fs, STR("Europe/Berlin"), NULL, &err);
     assert_non_null(z);
@@ -258,8 +266,8 @@ static void a_file_that_contradicts_itself_is_refused(void **state)
     } rows[] = {
         { 3, STR_INIT("F"), false },
         { HEADER + 3, STR_INIT("F"), false },
-        { HEADER + 39, STR_INIT("\0"), false },                     /* no types */
-        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x10"), false },        /* the time before, again */
+        { HEADER + 39, STR_INIT("\0"), false },              /* no types */
+        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x10"), false }, /* the time before, again */
         { TIMES + 20, STR_INIT("\x31\x5d\xd9\x11"), true },
         { TIMES + 8, STR_INIT("\xff\xff\xff\xff\0\0\0\0"), false }, /* before the first */
         { TYPES, STR_INIT("\x00\x09\x3a\x81"), false },             /* more than a week ahead */
@@ -309,17 +317,25 @@ static void the_local_zone_is_what_tz_names_or_utc(void **state)
     static const struct {
         const char *tz, *path, *name;
     } rows[] = {
-        { NULL, "/etc/localtime", "Local" }, { "/etc/localtime", "/etc/localtime", "Local" },
-        { ":/z", "/z", "/z" },               { "Z", ZONE_DIR "/Z", "Z" },
-        { "", ZONE_DIR "/", NULL },          { "UTC", ZONE_DIR "/UTC", NULL },
-        { "../z", ZONE_DIR "/../z", NULL },  { "Z", "/etc/localtime", NULL },
+        { NULL, "/etc/localtime", "Local" },
+        { "/etc/localtime", "/etc/localtime", "Local" },
+        { ":/z", "/z", "/z" },
+        { "Z", ZONE_DIR "/Z", "Z" },
+        { "", ZONE_DIR "/", NULL },
+        { "UTC", ZONE_DIR "/UTC", NULL },
+        { "../z", ZONE_DIR "/../z", NULL },
+        { "Z", "/etc/localtime", NULL },
     };
     struct buf b = { 0 };
     make(&b, &(struct shape){ berlin_times, berlin_types, 3, "" });
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct one_file one = { .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
-                                .path = str_c(rows[i].path), .bytes = buf_view(&b) };
-        struct zone *z = zone_load_local(&one.fs, rows[i].tz != NULL, str_c(rows[i].tz ? rows[i].tz : ""));
+        struct one_file one = {
+            .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
+            .path = str_c(rows[i].path),
+            .bytes = buf_view(&b)
+        };
+        struct zone *z =
+            zone_load_local(&one.fs, rows[i].tz != NULL, str_c(rows[i].tz ? rows[i].tz : ""));
         assert_true(rows[i].name ? str_eq(zone_name(z), str_c(rows[i].name)) : z == zone_utc());
         zone_release(z);
     }
@@ -330,11 +346,16 @@ static void a_name_that_cannot_be_loaded_says_why(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
-        { "a..b", "time: invalid location name" },  { "/a", "time: invalid location name" }, { "\\a", "time: invalid location name" },
+        { "a..b", "time: invalid location name" },
+        { "/a", "time: invalid location name" },
+        { "\\a", "time: invalid location name" },
         { "Z", "malformed time zone information" },
     };
-    struct one_file one = { .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
-                            .path = STR(ZONE_DIR "/Z"), .bytes = STR("text") };
+    struct one_file one = {
+        .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
+        .path = STR(ZONE_DIR "/Z"),
+        .bytes = STR("text")
+    };
     struct err err = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_null(zone_load(&one.fs, str_c(rows[i][0]), NULL, &err));

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "nflog/claim_message.h"
 #include "wire/varint.h"
@@ -10,11 +10,28 @@
 #define NEVER { -62135596800, 0 }
 
 static const struct claim_message said[] = {
-    { .kind = CLAIM_FAIL, .key = UINT64_MAX, .holder = STR_INIT("node-1"), .serial = 1, .seen = NEVER },
-    { .kind = CLAIM_ASK, .key = 99, .holder = STR_INIT("node-1"), .serial = 300, .seen = { 1700000000, 999999999 } },
-    { .kind = CLAIM_DUE, .key = 4, .holder = STR_INIT("node-1"), .serial = 4000000000, .seen = NEVER },
+    { .kind = CLAIM_FAIL,
+      .key = UINT64_MAX,
+      .holder = STR_INIT("node-1"),
+      .serial = 1,
+      .seen = NEVER },
+    { .kind = CLAIM_ASK,
+      .key = 99,
+      .holder = STR_INIT("node-1"),
+      .serial = 300,
+      .seen = { 1700000000, 999999999 } },
+    { .kind = CLAIM_DUE,
+      .key = 4,
+      .holder = STR_INIT("node-1"),
+      .serial = 4000000000,
+      .seen = NEVER },
     { .kind = CLAIM_YES, .key = 5, .holder = STR_INIT("node-1"), .serial = 6, .seen = NEVER },
-    { .kind = CLAIM_BUSY, .key = 1, .holder = STR_INIT("node-1"), .serial = 7, .wait_ms = CLAIM_WAIT_MAX, .seen = NEVER },
+    { .kind = CLAIM_BUSY,
+      .key = 1,
+      .holder = STR_INIT("node-1"),
+      .serial = 7,
+      .wait_ms = CLAIM_WAIT_MAX,
+      .seen = NEVER },
 };
 #define SAID (sizeof said / sizeof said[0])
 
@@ -103,9 +120,10 @@ static void strange_bytes_are_refused(void **state)
 static void a_batch_is_these_bytes(void **state)
 {
     (void)state;
-    static const struct str want = STR_INIT("\2\6node-1"
-                                            "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3"
-                                            "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
+    static const struct str want =
+        STR_INIT("\2\6node-1"
+                 "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3"
+                 "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
     struct claim_batch b = { 0 };
     assert_true(claim_batch_add(&b, &said[1]) && claim_batch_add(&b, &said[4]));
     assert_int_equal(b.bytes.n, want.n);

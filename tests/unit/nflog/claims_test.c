@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "nflog/claims.h"
 
@@ -12,7 +12,9 @@ static const mono_ms start = { 1000 };
 
 static struct claim_message asks(const char *who, uint32_t serial)
 {
-    return (struct claim_message){ .kind = CLAIM_ASK, .key = KEY, .holder = str_c(who), .serial = serial, .seen = { 100, 0 } };
+    return (struct claim_message){
+        .kind = CLAIM_ASK, .key = KEY, .holder = str_c(who), .serial = serial, .seen = { 100, 0 }
+    };
 }
 
 static bool lend(struct claims *c, mono_ms now, const char *who, uint32_t serial)
@@ -115,7 +117,8 @@ static void claims_are_bounded_and_forgotten(void **state)
     claims_free(c);
 }
 
-static void who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry(void **state)
+static void who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry(
+    void **state)
 {
     (void)state;
     const struct claim_message busy = {
@@ -148,7 +151,8 @@ static void a_failure_is_remembered_with_its_question_for_a_minute_after_the_las
     assert_false(lend(c, mono_add(start, CLAIM_BOUND_MS + 9), "b", UINT32_MAX - 1));
     assert_true(lend(c, mono_add(start, CLAIM_BOUND_MS + 10), "b", UINT32_MAX));
     claims_failed(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, STR("c"), 0);
-    claims_logged(c, KEY, (struct wire_time){ 100, 0 }); /* b knew it; the offer is over all the same */
+    claims_logged(c, KEY,
+                  (struct wire_time){ 100, 0 }); /* b knew it; the offer is over all the same */
     assert_false(claims_offered(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, 7500));
     claims_failed(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, STR("b"), UINT32_MAX);
     assert_true(lend(c, mono_add(start, CLAIM_BOUND_MS + 10), "b", 1)); /* serials wrap */
@@ -184,7 +188,8 @@ static void a_loan_is_no_offer_and_outlasts_a_failure_of_an_earlier_question_onl
     claims_logged(c, KEY, (struct wire_time){ 100, 0 }); /* nobody has the turn: all is over */
     assert_true(lend(c, start, "b", 7));
     claims_failed(c, start, KEY, STR("b"), 7);
-    claims_taken(c, start, &(struct claim_message){ .key = KEY, .holder = STR("c"), .wait_ms = 10 });
+    claims_taken(c, start,
+                 &(struct claim_message){ .key = KEY, .holder = STR("c"), .wait_ms = 10 });
     assert_false(lend(c, start, "b", 8));
     claims_free(c);
 }
@@ -198,8 +203,10 @@ int main(void)
         cmocka_unit_test(failure_is_an_offer_for_a_while),
         cmocka_unit_test(logged_entry_ends_the_turn_of_who_did_not_know_it),
         cmocka_unit_test(claims_are_bounded_and_forgotten),
-        cmocka_unit_test(who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry),
-        cmocka_unit_test(a_failure_is_remembered_with_its_question_for_a_minute_after_the_last_word),
+        cmocka_unit_test(
+            who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry),
+        cmocka_unit_test(
+            a_failure_is_remembered_with_its_question_for_a_minute_after_the_last_word),
         cmocka_unit_test(the_claim_that_was_touched_last_goes_last),
         cmocka_unit_test(a_loan_is_no_offer_and_outlasts_a_failure_of_an_earlier_question_only),
     };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/pb_literal.h"
 #include "nflog/claim_message.h"
@@ -312,13 +312,17 @@ static void an_entry_is_written_as_upstream_writes_it(void **state)
                                      .data = data,
                                      .data_count = 3 },
               5000, &w.bytes);
-    expect_bytes(&w.bytes,
-                 pb_literal(&w.arena,
-                         "{1{1'g' 2{1'r' 2'w' 3=2} 5{1=10} 6{!7f !80 !01} 7{!01} 8{1's' 2{1'x'}} 8{1'i' 2{2=3}} "
-                         "8{1'd' 2{3#4611686018427387904}}} 2{1=20}}"));
+    expect_bytes(
+        &w.bytes,
+        pb_literal(
+            &w.arena,
+            "{1{1'g' 2{1'r' 2'w' 3=2} 5{1=10} 6{!7f !80 !01} 7{!01} 8{1's' 2{1'x'}} 8{1'i' 2{2=3}} "
+            "8{1'd' 2{3#4611686018427387904}}} 2{1=20}}"));
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, 0, &w.bytes);
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, INT64_MAX, &w.bytes);
-    expect_bytes(&w.bytes, pb_literal(&w.arena, "{1{2{} 5{1=10}} 2{1=110}} {1{2{} 5{1=10 2=1}} 2{1=110 2=1}}"));
+    expect_bytes(
+        &w.bytes,
+        pb_literal(&w.arena, "{1{2{} 5{1=10}} 2{1=110}} {1{2{} 5{1=10 2=1}} 2{1=110 2=1}}"));
     end(&w);
 }
 
@@ -328,29 +332,32 @@ static void an_entry_is_read_in_every_form_that_protobuf_allows(void **state)
     struct world w;
     struct nflog_entry e;
     begin(&w);
-    assert_true(nflog_load(
-        w.l,
-        pb_literal(&w.arena,
-                "{2{1=99} 1{1'first' 2{} 5{1=5}} 1=1 2=1 1{1'g' 1=1 2=1 2{1'r' 1=1 2'w' 2=1 3=2 3'x'} 5=1 6=1 7{!05} "
-                "6{!02 !03} 7=6 "
-                "8=1 8{1'a' 1=1 2=1 2{1'x'}} 8{1'b' 2{1=1 2'x' 3=1}} 8{1'a' 2{1'\xff' 2=7}} 8{1'c' 2{3#0}}}}"),
-        &w.err));
+    assert_true(
+        nflog_load(w.l,
+                   pb_literal(&w.arena, "{2{1=99} 1{1'first' 2{} 5{1=5}} 1=1 2=1 1{1'g' 1=1 2=1 "
+                                        "2{1'r' 1=1 2'w' 2=1 3=2 3'x'} 5=1 6=1 7{!05} "
+                                        "6{!02 !03} 7=6 "
+                                        "8=1 8{1'a' 1=1 2=1 2{1'x'}} 8{1'b' 2{1=1 2'x' 3=1}} "
+                                        "8{1'a' 2{1'\xff' 2=7}} 8{1'c' 2{3#0}}}}"),
+                   &w.err));
     assert_true(nflog_query(w.l, &w.arena, STR("g:r/w/2"), &e));
-    assert_true(e.timestamp.s == 0 && e.expires_at.s == 99 && e.firing_count == 3 && e.resolved_count == 2 &&
-                e.data_count == 3);
+    assert_true(e.timestamp.s == 0 && e.expires_at.s == 99 && e.firing_count == 3 &&
+                e.resolved_count == 2 && e.data_count == 3);
     assert_memory_equal(e.firing, ((uint64_t[]){ 1, 2, 3 }), 24);
     assert_memory_equal(e.resolved, ((uint64_t[]){ 5, 6 }), 16);
-    assert_true(e.data[0].kind == NFLOG_INT && e.data[0].i == 7 && e.data[1].kind == NFLOG_STR && e.data[1].s.n == 0 &&
-                e.data[2].kind == NFLOG_DOUBLE);
+    assert_true(e.data[0].kind == NFLOG_INT && e.data[0].i == 7 && e.data[1].kind == NFLOG_STR &&
+                e.data[1].s.n == 0 && e.data[2].kind == NFLOG_DOUBLE);
     end(&w);
 }
 
 static void damage_anywhere_refuses_the_entry(void **state)
 {
     (void)state;
-    static const char *const damaged[] = { "2{!ff} 5{}",    "2{1'\xff'}", "2{2'\xff'}",  "5{!ff}",     "6{!ff}",
-                                           "7{!01 !ff}",    "6#1",        "8{!ff}",      "8{1'\xff'}", "8{2{!ff} 2{}}",
-                                           "8{2{1'\xff'}}", "!ff",        "} 2{!ff} 2{", "} !ff 3{" };
+    static const char *const damaged[] = { "2{!ff} 5{}",    "2{1'\xff'}",    "2{2'\xff'}",
+                                           "5{!ff}",        "6{!ff}",        "7{!01 !ff}",
+                                           "6#1",           "8{!ff}",        "8{1'\xff'}",
+                                           "8{2{!ff} 2{}}", "8{2{1'\xff'}}", "!ff",
+                                           "} 2{!ff} 2{",   "} !ff 3{" };
     struct world w;
     begin(&w);
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
@@ -365,14 +372,16 @@ static void damage_anywhere_refuses_the_entry(void **state)
     for (size_t n = 1; n <= NFLOG_DATA_MAX + 1; n++) {
         buf_c(&w.bytes, "8{}");
         if (n >= NFLOG_DATA_MAX)
-            assert_int_equal(w.row.check(pb_literal(&w.arena, "{1{2{} %s}}", w.bytes.p), &w.err), n == NFLOG_DATA_MAX);
+            assert_int_equal(w.row.check(pb_literal(&w.arena, "{1{2{} %s}}", w.bytes.p), &w.err),
+                             n == NFLOG_DATA_MAX);
     }
     struct str largest = pb_literal(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 9, "");
     assert_true(nflog_load(w.l, largest, &w.err));
     buf_reset(&w.bytes);
     replica_encode_all(&w.row, &w.bytes);
     expect_bytes(&w.bytes, largest);
-    assert_false(w.row.check(pb_literal(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 8, ""), &w.err));
+    assert_false(w.row.check(
+        pb_literal(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 8, ""), &w.err));
     assert_string_equal(w.err.text, "notification log entry too large: 4194305 bytes");
     end(&w);
 }
@@ -398,11 +407,15 @@ static void a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobod
         struct world w;
         begin(&w);
         nflog_on_merge(w.l, note_bytes, &w.bytes);
-        struct str record = pb_literal(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s,
-                                    cases[i].expires_s, cases[i].bytes == 701 ? 684 : 683, "");
+        struct str record =
+            pb_literal(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s,
+                       cases[i].expires_s, cases[i].bytes == 701 ? 684 : 683, "");
         assert_int_equal(record.n, cases[i].bytes);
-        assert_int_equal(w.row.merge(w.l, (struct wire_time){ 20, 0 }, record, 1, note_bytes, &w.bytes), record.n);
-        assert_int_equal(counter_get(&nflog_stats(w.l)->propagated), cases[i].merged && record.n <= 700);
+        assert_int_equal(
+            w.row.merge(w.l, (struct wire_time){ 20, 0 }, record, 1, note_bytes, &w.bytes),
+            record.n);
+        assert_int_equal(counter_get(&nflog_stats(w.l)->propagated),
+                         cases[i].merged && record.n <= 700);
         assert_true(nflog_load(w.l, record, &w.err));
         assert_int_equal(nflog_count(w.l), 1);
         assert_int_equal(w.bytes.n, cases[i].merged ? STR("://0").n + record.n : 0);
@@ -415,24 +428,30 @@ static void entries_keep_their_places_and_walks_their_slices(void **state)
     (void)state;
     struct world w;
     begin(&w);
-    struct str first = pb_literal(&w.arena, "{1{1'a' 2{}} 2{1=9}} {1{1'b' 2{}} 2{1=5}} {1{1'c' 2{}} 2{1=9}}");
-    assert_int_equal(w.row.merge(w.l, (struct wire_time){ 0, 0 }, first, 2, NULL, NULL), first.n / 3 * 2);
+    struct str first =
+        pb_literal(&w.arena, "{1{1'a' 2{}} 2{1=9}} {1{1'b' 2{}} 2{1=5}} {1{1'c' 2{}} 2{1=9}}");
+    assert_int_equal(w.row.merge(w.l, (struct wire_time){ 0, 0 }, first, 2, NULL, NULL),
+                     first.n / 3 * 2);
     assert_true(nflog_load(w.l, first, &w.err));
     size_t at = 0;
     assert_true(nflog_gc(w.l, (struct wire_time){ 5, 0 }, &at, 1));
     assert_int_equal(nflog_count(w.l), 3);
     assert_false(nflog_gc(w.l, (struct wire_time){ 5, 0 }, &at, 2));
-    assert_true(nflog_load(w.l, pb_literal(&w.arena, "{1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}}"), &w.err));
+    assert_true(
+        nflog_load(w.l, pb_literal(&w.arena, "{1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}}"), &w.err));
     uint64_t cursor = 0;
     buf_c(&w.bytes, "x");
     assert_true(w.row.encode(w.l, &cursor, 2 * (first.n / 3), &w.bytes));
     assert_int_equal(cursor, 2);
     assert_false(w.row.encode(w.l, &cursor, 1, &w.bytes));
-    expect_bytes(&w.bytes, pb_literal(&w.arena, "!78 {1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}} {1{1'c' 2{}} 2{1=9}}"));
+    expect_bytes(
+        &w.bytes,
+        pb_literal(&w.arena, "!78 {1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}} {1{1'c' 2{}} 2{1=9}}"));
     end(&w);
 }
 
-static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers(void **state)
+static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers(
+    void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS), *peer = nflog_new(RETENTION_MS);
@@ -462,7 +481,8 @@ static void every_query_is_timed_in_upstreams_buckets(void **state)
     uint64_t timed = 0;
     begin(&w);
     nflog_log(w.l, at(0), &(struct nflog_entry){ 0 }, 0, &w.bytes);
-    assert_true(nflog_query(w.l, &w.arena, STR("://0"), &e) && !nflog_query(w.l, &w.arena, STR("other"), &e));
+    assert_true(nflog_query(w.l, &w.arena, STR("://0"), &e) &&
+                !nflog_query(w.l, &w.arena, STR("other"), &e));
     const struct histogram *h = &nflog_stats(w.l)->query_duration;
     for (size_t i = 0; i <= h->bounds_count; i++)
         timed += h->buckets[i];
@@ -478,7 +498,8 @@ static void places_that_come_free_are_all_used_again(void **state)
     begin(&w);
     for (uint32_t round = 0; round < 3; round++) {
         for (uint32_t i = 0; i < 20; i++)
-            nflog_log(w.l, at(0), &(struct nflog_entry){ .receiver.idx = 20 * round + i }, 0, &w.bytes);
+            nflog_log(w.l, at(0), &(struct nflog_entry){ .receiver.idx = 20 * round + i }, 0,
+                      &w.bytes);
         assert_false(nflog_gc(w.l, at(100), &(size_t){ 0 }, 20));
         assert_int_equal(nflog_count(w.l), 0);
     }
@@ -501,7 +522,8 @@ int main(void)
         cmocka_unit_test(damage_anywhere_refuses_the_entry),
         cmocka_unit_test(a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobody),
         cmocka_unit_test(entries_keep_their_places_and_walks_their_slices),
-        cmocka_unit_test(an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers),
+        cmocka_unit_test(
+            an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers),
         cmocka_unit_test(every_query_is_timed_in_upstreams_buckets),
         cmocka_unit_test(places_that_come_free_are_all_used_again),
     };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "notify/pipeline.h"
 
@@ -33,7 +33,8 @@ static const struct row rows[] = {
     { "one more fires", 3, 0, 0, 1, 1, 0, 0, true, NOTIFY_REASON_NEW_ALERTS },
     { "another fires instead", 2, 1, 0, 1, 1, 0, 0, true, NOTIFY_REASON_NEW_ALERTS },
     { "all resolved", 0, 1, 0, 1, 1, 0, 0, true, NOTIFY_REASON_ALL_RESOLVED },
-    { "all resolved counts without send_resolved too", 0, 1, 0, 1, 1, 0, 0, false, NOTIFY_REASON_ALL_RESOLVED },
+    { "all resolved counts without send_resolved too", 0, 1, 0, 1, 1, 0, 0, false,
+      NOTIFY_REASON_ALL_RESOLVED },
     { "all gone that was never said to fire", 0, 1, 0, 1, 0, 0, 0, true, NOTIFY_REASON_NONE },
     { "some resolved", 1, 2, 0, 1, 3, 0, 0, true, NOTIFY_REASON_SOME_RESOLVED },
     { "some resolved, not wanted", 1, 2, 0, 1, 3, 0, 0, false, NOTIFY_REASON_NONE },
@@ -45,7 +46,8 @@ static const struct row rows[] = {
     { "held keeps the group from being resolved", 0, 2, 1, 1, 1, 2, 0, true, NOTIFY_REASON_NONE },
     { "held is not repeated", 0, 0, 1, 1, 1, 0, 9999, true, NOTIFY_REASON_NONE },
     { "a new one beside a held one", 2, 0, 1, 1, 1, 0, 0, true, NOTIFY_REASON_NEW_ALERTS },
-    { "what a sender resolved beside a held one is news", 0, 2, 1, 1, 3, 0, 0, true, NOTIFY_REASON_SOME_RESOLVED },
+    { "what a sender resolved beside a held one is news", 0, 2, 1, 1, 3, 0, 0, true,
+      NOTIFY_REASON_SOME_RESOLVED },
 };
 
 static void decision_follows_the_table(void **state)
@@ -56,12 +58,17 @@ static void decision_follows_the_table(void **state)
         uint64_t f[8], re[8], h[8], ef[8], er[8];
         struct wire_time now = { 1767225600, 0 };
         struct notify_question q = {
-            .firing = f, .firing_count = bits(r->firing, f),
-            .resolved = re, .resolved_count = bits(r->resolved, re),
-            .held = h, .held_count = bits(r->held, h),
+            .firing = f,
+            .firing_count = bits(r->firing, f),
+            .resolved = re,
+            .resolved_count = bits(r->resolved, re),
+            .held = h,
+            .held_count = bits(r->held, h),
             .has_entry = r->has_entry != 0,
-            .entry_firing = ef, .entry_firing_count = bits(r->entry_firing, ef),
-            .entry_resolved = er, .entry_resolved_count = bits(r->entry_resolved, er),
+            .entry_firing = ef,
+            .entry_firing_count = bits(r->entry_firing, ef),
+            .entry_resolved = er,
+            .entry_resolved_count = bits(r->entry_resolved, er),
             .entry_timestamp = wire_time_add_ms(now, -r->age_s * 1000),
             .send_resolved = r->send_resolved,
             .now = now,
@@ -76,8 +83,12 @@ static void duplicates_do_not_matter(void **state)
 {
     (void)state;
     const uint64_t firing[] = { 1, 1, 2 }, entry[] = { 1, 2, 2 };
-    struct notify_question q = { .firing = firing, .firing_count = 3, .has_entry = true, .entry_firing = entry,
-                                 .entry_firing_count = 3, .repeat_interval_ms = 1000 };
+    struct notify_question q = { .firing = firing,
+                                 .firing_count = 3,
+                                 .has_entry = true,
+                                 .entry_firing = entry,
+                                 .entry_firing_count = 3,
+                                 .repeat_interval_ms = 1000 };
     assert_int_equal(notify_decide(&q), NOTIFY_REASON_NONE);
 }
 
@@ -87,7 +98,8 @@ static void reasons_have_upstreams_names(void **state)
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_FIRST), STR("first notification")));
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_NEW_ALERTS), STR("new alerts added")));
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_ALL_RESOLVED), STR("all alerts resolved")));
-    assert_true(str_eq(notify_reason_text(NOTIFY_REASON_SOME_RESOLVED), STR("some alerts resolved")));
+    assert_true(
+        str_eq(notify_reason_text(NOTIFY_REASON_SOME_RESOLVED), STR("some alerts resolved")));
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_REPEAT), STR("repeat interval elapsed")));
 }
 

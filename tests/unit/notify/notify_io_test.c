@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/log.h"
 #include "io/clock_io.h"
@@ -43,7 +43,9 @@ static void on_result(void *arg, struct notify_result *r)
     struct world *w = arg;
     struct outcome *o = &w->outcomes[r->attempt];
     assert_false(o->done);
-    *o = (struct outcome){ .done = true, .verdict = r->verdict, .reason = r->reason, .requests = r->requests };
+    *o = (struct outcome){
+        .done = true, .verdict = r->verdict, .reason = r->reason, .requests = r->requests
+    };
     snprintf(o->error, sizeof o->error, "%.*s", STR_ARG(r->error));
 }
 
@@ -52,7 +54,8 @@ static void nothing_to_free(void *context)
     (void)context;
 }
 
-static void begin(struct world *w, enum receiver_kind kind, const char *before, uint16_t port, const char *after)
+static void begin(struct world *w, enum receiver_kind kind, const char *before, uint16_t port,
+                  const char *after)
 {
     char yaml[1024];
     snprintf(yaml, sizeof yaml, "%s127.0.0.1:%u%s", before, (unsigned)port, after);
@@ -62,9 +65,13 @@ static void begin(struct world *w, enum receiver_kind kind, const char *before, 
     drive_begin(&w->d, kind, yaml, false);
     w->receivers.free = nothing_to_free;
     atomic_init(&w->receivers.refs, 1);
-    w->integration = (struct notify_integration){ .row = receiver_rows[kind], .config = w->d.at.config, .name = receiver_rows[kind]->name };
+    w->integration = (struct notify_integration){ .row = receiver_rows[kind],
+                                                  .config = w->d.at.config,
+                                                  .name = receiver_rows[kind]->name };
     w->loop = loop_new("send");
-    const struct notify_io_options o = { .user_agent = STR("Alertmanager/0"), .env = env_of, .result = on_result, .arg = w };
+    const struct notify_io_options o = {
+        .user_agent = STR("Alertmanager/0"), .env = env_of, .result = on_result, .arg = w
+    };
     w->io = notify_io_new(w->loop, &o);
 }
 
@@ -78,9 +85,12 @@ static void end(struct world *w)
 
 static void attempt(struct world *w, uint64_t id, mono_ms deadline)
 {
-    notify_io_attempt(w->io, &(struct notify_attempt){ .id = id, .n = notification_retain(w->d.n),
-                                                       .receivers = notify_receivers_retain(&w->receivers),
-                                                       .integration = &w->integration, .deadline = deadline });
+    notify_io_attempt(w->io,
+                      &(struct notify_attempt){ .id = id,
+                                                .n = notification_retain(w->d.n),
+                                                .receivers = notify_receivers_retain(&w->receivers),
+                                                .integration = &w->integration,
+                                                .deadline = deadline });
 }
 
 static const mono_ms never = { INT64_MAX };
@@ -127,8 +137,9 @@ static void hear(struct world *w, int fd, struct buf *b, const char *last)
 static void reply(int fd, const char *status, const char *body)
 {
     char text[1024];
-    snprintf(text, sizeof text, "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s", status,
-             strlen(body), body);
+    snprintf(text, sizeof text,
+             "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
+             status, strlen(body), body);
     say(fd, text);
 }
 
@@ -216,7 +227,8 @@ static void attempts_end_at_their_deadline(void **state)
     attempt(&w, 1, (mono_ms){ clock_mono().ms + 60000 });
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
-    assert_true(str_ends(str_c(w.outcomes[1].error), STR("configured webhook timeout reached (100ms)")));
+    assert_true(
+        str_ends(str_c(w.outcomes[1].error), STR("configured webhook timeout reached (100ms)")));
     end(&w);
     close(listener);
 }
@@ -260,20 +272,26 @@ static void attempt_that_stood_in_line_for_too_long_is_given_back_unsent(void **
     int listener = listen_any(&port);
     (void)state;
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
-    notify_io_attempt(w.io, &(struct notify_attempt){ .id = 1, .n = notification_retain(w.d.n),
-                                                      .receivers = notify_receivers_retain(&w.receivers),
-                                                      .integration = &w.integration, .deadline = never,
-                                                      .begin_by = { clock_mono().ms - 1 } });
+    notify_io_attempt(w.io,
+                      &(struct notify_attempt){ .id = 1,
+                                                .n = notification_retain(w.d.n),
+                                                .receivers = notify_receivers_retain(&w.receivers),
+                                                .integration = &w.integration,
+                                                .deadline = never,
+                                                .begin_by = { clock_mono().ms - 1 } });
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
     assert_true(str_starts(str_c(w.outcomes[1].error), STR("stood in line")));
-    notify_io_attempt(w.io, &(struct notify_attempt){ .id = 2, .n = notification_retain(w.d.n),
-                                                      .receivers = notify_receivers_retain(&w.receivers),
-                                                      .integration = &w.integration,
-                                                      .deadline = { clock_mono().ms + 100 },
-                                                      .begin_by = { clock_mono().ms + 60000 } });
+    notify_io_attempt(w.io,
+                      &(struct notify_attempt){ .id = 2,
+                                                .n = notification_retain(w.d.n),
+                                                .receivers = notify_receivers_retain(&w.receivers),
+                                                .integration = &w.integration,
+                                                .deadline = { clock_mono().ms + 100 },
+                                                .begin_by = { clock_mono().ms + 60000 } });
     wait_result(&w, 2);
-    assert_true(str_contains(str_c(w.outcomes[2].error), STR("context deadline exceeded"))); /* it was begun */
+    assert_true(str_contains(str_c(w.outcomes[2].error),
+                             STR("context deadline exceeded"))); /* it was begun */
     end(&w);
     close(listener);
 }
@@ -289,7 +307,8 @@ static void secrets_of_urls_stay_secret(void **state)
     attempt(&w, 1, never);
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
-    assert_true(str_starts(str_c(w.outcomes[1].error), STR("Post \"<redacted>\": dial tcp 127.0.0.1:")));
+    assert_true(
+        str_starts(str_c(w.outcomes[1].error), STR("Post \"<redacted>\": dial tcp 127.0.0.1:")));
     assert_false(str_contains(str_c(w.outcomes[1].error), STR("token-of-mine")));
     end(&w);
     struct buf seen = { 0 };
@@ -300,7 +319,8 @@ static void secrets_of_urls_stay_secret(void **state)
     hear(&w, fd, &seen, "}\n");
     say(fd, "HTTP/1.1 307 There\r\nLocation: http://[/token-of-mine\r\nContent-Length: 0\r\n\r\n");
     wait_result(&w, 1);
-    assert_string_equal(w.outcomes[1].error, "Post \"<redacted>\": failed to parse Location header");
+    assert_string_equal(w.outcomes[1].error,
+                        "Post \"<redacted>\": failed to parse Location header");
     end(&w);
     buf_deinit(&seen);
     close(fd);
@@ -314,7 +334,8 @@ static void tokens_serve_many_attempts(void **state)
     int listener = listen_any(&port);
     struct buf seen = { 0 };
     (void)state;
-    begin(&w, RECEIVER_WECHAT, "api_url: http://", port, "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
+    begin(&w, RECEIVER_WECHAT, "api_url: http://", port,
+          "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
     hear(&w, fd, &seen, "\r\n\r\n");
@@ -347,7 +368,8 @@ static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_mor
     int listener = listen_any(&port);
     struct buf seen = { 0 };
     (void)state;
-    begin(&w, RECEIVER_WECHAT, "api_url: http://", port, "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
+    begin(&w, RECEIVER_WECHAT, "api_url: http://", port,
+          "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
     hear(&w, fd, &seen, "\r\n\r\n");
@@ -380,7 +402,8 @@ static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void 
         uint16_t port;
         int listener = listen_any(&port);
         struct buf seen = { 0 };
-        begin(&w, slack ? RECEIVER_SLACK : RECEIVER_WEBHOOK, slack ? "api_url: http://" : "url: http://", port, "/\n");
+        begin(&w, slack ? RECEIVER_SLACK : RECEIVER_WEBHOOK,
+              slack ? "api_url: http://" : "url: http://", port, "/\n");
         attempt(&w, 1, never);
         int fd = take_call(&w, listener);
         hear(&w, fd, &seen, "}\n");
@@ -406,7 +429,8 @@ static void success_with_a_header_that_is_too_long_is_one(void **state)
     int fd = take_call(&w, listener);
     hear(&w, fd, &seen, "}\n");
     buf_printf(&answer, "HTTP/1.1 200 OK\r\nX: %0110000d\r\nContent-Length: 0\r\n\r\n%c", 0, 0);
-    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){ 1 << 20 }, sizeof(int)), 0); /* nobody reads meanwhile */
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){ 1 << 20 }, sizeof(int)),
+                     0); /* nobody reads meanwhile */
     say(fd, answer.p);
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
@@ -421,15 +445,18 @@ static void mail_goes_by_smtp(void **state)
 {
     static const struct {
         const char *hear, *say;
-    } dialogue[] = { { "\r\n", "250 mail.test\r\n" }, { "MAIL FROM:<am@example.org>\r\n", "250 ok\r\n" },
-                     { "RCPT TO:<t@x>\r\n", "250 ok\r\n" }, { "DATA\r\n", "354 go\r\n" },
-                     { "\r\n.\r\n", "250 kept\r\n" }, { "QUIT\r\n", "221 bye\r\n" } };
+    } dialogue[] = {
+        { "\r\n", "250 mail.test\r\n" },       { "MAIL FROM:<am@example.org>\r\n", "250 ok\r\n" },
+        { "RCPT TO:<t@x>\r\n", "250 ok\r\n" }, { "DATA\r\n", "354 go\r\n" },
+        { "\r\n.\r\n", "250 kept\r\n" },       { "QUIT\r\n", "221 bye\r\n" }
+    };
     struct world w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
     (void)state;
-    begin(&w, RECEIVER_EMAIL, "to: t@x\nsmarthost: ", port, "\nrequire_tls: false\ntext: it is down\nhtml: ''\n");
+    begin(&w, RECEIVER_EMAIL, "to: t@x\nsmarthost: ", port,
+          "\nrequire_tls: false\ntext: it is down\nhtml: ''\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
     say(fd, "220 mail.test ESMTP\r\n");
@@ -449,7 +476,8 @@ static void mail_goes_by_smtp(void **state)
 
 static void route_labels_are_rendered_for_the_attempt(void **state)
 {
-    static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") }, { STR_INIT("n"), STR_INIT("{{ len .Alerts }}") } };
+    static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") },
+                                  { STR_INIT("n"), STR_INIT("{{ len .Alerts }}") } };
     struct world w;
     uint16_t port;
     int listener = listen_any(&port);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "notify/notifier_int.h"
@@ -33,12 +33,13 @@ struct world {
     enum notify_notice_kind notices[16];
     size_t notices_count;
     char error[512];
-    int64_t timeout_ms;          /* of the next flushes */
-    struct buf trace;            /* effects: "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark() */
+    int64_t timeout_ms; /* of the next flushes */
+    struct buf trace; /* effects: "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark() */
     mono_ms marked, traced;
 };
 
-static const struct claim_member abc[] = { { STR_INIT("a"), true, false }, { STR_INIT("b"), true, false },
+static const struct claim_member abc[] = { { STR_INIT("a"), true, false },
+                                           { STR_INIT("b"), true, false },
                                            { STR_INIT("c"), true, false } };
 
 static struct wire_time wall(const struct world *w)
@@ -66,11 +67,15 @@ static void begin_with(struct world *w, size_t integrations, struct notify_optio
     rng_seed(&w->rng, 1);
     w->nt = notifier_new(&no, w->alerts, w->silencer, w->log, &w->rng);
     notify_out_init(&w->out);
-    w->integrations[0] = (struct notify_integration){ .name = "webhook", .idx = 0, .send_resolved = true };
-    w->integrations[1] = (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
-    w->integrations[2] = (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
+    w->integrations[0] =
+        (struct notify_integration){ .name = "webhook", .idx = 0, .send_resolved = true };
+    w->integrations[1] =
+        (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
+    w->integrations[2] =
+        (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
     w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations };
-    w->receivers = (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
+    w->receivers =
+        (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);
     peers(w, 1, 0, true);
 }
@@ -114,12 +119,13 @@ static void mark(struct world *w)
 static void trace(struct world *w, const struct notify_effect *e)
 {
     static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
-    static const char *const notices[] = { "failed", "cancelled", "retry", "refused",      "recovered",
-                                           "sent",   "",          "hangs", "answers again" };
-    static const char *const others[] = {
-        [NOTIFY_CANCEL] = "cancel", [NOTIFY_WITHDRAW] = "withdraw",
-        [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again"
-    };
+    static const char *const notices[] = { "failed",  "cancelled", "retry",
+                                           "refused", "recovered", "sent",
+                                           "",        "hangs",     "answers again" };
+    static const char *const others[] = { [NOTIFY_CANCEL] = "cancel",
+                                          [NOTIFY_WITHDRAW] = "withdraw",
+                                          [NOTIFY_RECORD] = "record",
+                                          [NOTIFY_RECORD_AGAIN] = "record again" };
     if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
         return;
     const bool first = w->trace.n == 0;
@@ -130,8 +136,8 @@ static void trace(struct world *w, const struct notify_effect *e)
     if (e->kind == NOTIFY_ATTEMPT)
         buf_printf(&w->trace, "attempt %u", e->attempt.number);
     else if (e->kind == NOTIFY_CLAIM)
-        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial, e->to.n ? " to " : "",
-                   STR_ARG(e->to));
+        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial,
+                   e->to.n ? " to " : "", STR_ARG(e->to));
     else
         buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
     if (e->claim.wait_ms)
@@ -202,16 +208,19 @@ static void advance(struct world *w, int64_t ms)
 static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms)
 {
     struct label l[] = { { STR("alertname"), str_c(name) } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 1), .generator_url = STR_EMPTY,
+    struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                               .generator_url = STR_EMPTY,
                                .starts_at = wire_time_add_ms(wall(w), -1000),
-                               .ends_at = wire_time_add_ms(wall(w), ends_ms), .updated_at = wall(w) };
+                               .ends_at = wire_time_add_ms(wall(w), ends_ms),
+                               .updated_at = wall(w) };
     struct alert_slot *s;
     alert_store_put(w->alerts, wall(w), &spec, &s);
     return s;
 }
 
 static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n,
-                                        const struct notify_window *mute, const struct notify_window *active)
+                                        const struct notify_window *mute,
+                                        const struct notify_window *active)
 {
     struct notify_flush_spec spec = {
         .owner = w,
@@ -230,13 +239,15 @@ static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, 
     struct notify_alert *alerts = mem_alloc_array(n, sizeof *alerts);
     for (size_t i = 0; i < n; i++) {
         alert_slot_retain(v[i]);
-        alerts[i] = (struct notify_alert){ v[i], v[i]->updated_at, alert_slot_state(v[i], wall(w)), false };
+        alerts[i] =
+            (struct notify_alert){ v[i], v[i]->updated_at, alert_slot_state(v[i], wall(w)), false };
     }
     return notifier_flush(w->nt, w->now, &spec, alerts, n);
 }
 
 static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n,
-                                       const struct notify_window *mute, const struct notify_window *active)
+                                       const struct notify_window *mute,
+                                       const struct notify_window *active)
 {
     struct notify_flush *f = start_flush(w, v, n, mute, active);
     step(w);
@@ -248,10 +259,14 @@ static struct notify_flush *flush(struct world *w, struct alert_slot *s)
     return flush_with(w, &s, 1, NULL, NULL);
 }
 
-static void answer_because(struct world *w, size_t attempt, enum send_verdict verdict, enum send_reason reason, const char *error)
+static void answer_because(struct world *w, size_t attempt, enum send_verdict verdict,
+                           enum send_reason reason, const char *error)
 {
-    struct notify_result r = { .attempt = w->attempts[attempt].id, .verdict = verdict, .reason = reason,
-                               .error = str_c(error), .seconds = 0.01 };
+    struct notify_result r = { .attempt = w->attempts[attempt].id,
+                               .verdict = verdict,
+                               .reason = reason,
+                               .error = str_c(error),
+                               .seconds = 0.01 };
     notifier_result(w->nt, w->now, wall(w), &r, &w->out);
     take_effects(w);
     step(w);
@@ -289,8 +304,12 @@ static void silence_all(struct world *w, const char *alertname)
 {
     struct matcher m = { .op = MATCH_EQ, .name = STR("alertname"), .value = str_c(alertname) };
     struct matchers set = { &m, 1 };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &set, .sets_count = 1, .starts_at = wall(w),
-                                 .ends_at = wire_time_add_ms(wall(w), 3600 * 1000), .created_by = STR_EMPTY,
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = wall(w),
+                                 .ends_at = wire_time_add_ms(wall(w), 3600 * 1000),
+                                 .created_by = STR_EMPTY,
                                  .comment = STR_EMPTY };
     struct silence_changes c;
     char id[SILENCE_ID_TEXT];
@@ -355,8 +374,9 @@ static void unrecoverable_error_ends_the_flush(void **state)
     flush(&w, put(&w, "A", 3600 * 1000));
     answer(&w, 0, SEND_FAIL, "unexpected status code 400");
     assert_int_equal(outcome(&w), 0);
-    assert_string_equal(w.error, "r/webhook[0]: notify retry canceled due to unrecoverable error after 1 attempts: "
-                                 "unexpected status code 400");
+    assert_string_equal(
+        w.error, "r/webhook[0]: notify retry canceled due to unrecoverable error after 1 attempts: "
+                 "unexpected status code 400");
     assert_int_equal(failed(&w, "serverError"), 1);
     assert_int_equal(w.records, 0);
     end(&w);
@@ -392,7 +412,8 @@ static void deadline_without_an_error_is_the_contexts(void **state)
     w.now = mono_add(w.now, 60000);
     answer(&w, 0, SEND_RETRY, "context deadline exceeded");
     assert_int_equal(outcome(&w), 0);
-    assert_string_equal(w.error, "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
+    assert_string_equal(
+        w.error, "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
     assert_int_equal(failed(&w, "contextDeadlineExceeded"), 1);
     end(&w);
 }
@@ -447,7 +468,9 @@ static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **
     struct alert_slot *v[2] = { put(&w, "A", 3600 * 1000) };
     flush(&w, v[0]);
     struct nflog_value data = { .key = STR("ts"), .kind = NFLOG_STR, .s = STR("42") };
-    struct notify_result r = { .attempt = w.attempts[0].id, .verdict = SEND_DONE, .data = &data, .data_count = 1 };
+    struct notify_result r = {
+        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .data = &data, .data_count = 1
+    };
     assert_int_equal(w.attempts[0].n->data_count, 0);
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
     take_effects(&w);
@@ -502,8 +525,9 @@ static void acknowledge(struct world *w, const struct alert_slot *s)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct silence_spec spec = ack_encode(&arena, &(struct ack_spec){ &s->fp, 1, wall(w), wire_time_add_ms(wall(w), 10 * HOUR_MS),
-                                                                      STR("ann"), STR_EMPTY });
+    struct silence_spec spec = ack_encode(
+        &arena, &(struct ack_spec){ &s->fp, 1, wall(w), wire_time_add_ms(wall(w), 10 * HOUR_MS),
+                                    STR("ann"), STR_EMPTY });
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err;
@@ -586,7 +610,8 @@ static void time_windows_mute_and_say_which(void **state)
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     const struct interval_range all_days = { 1, 31 };
-    struct time_interval always[] = { { .days_of_month = { &all_days, 1, true } }, { .days_of_month = { &all_days, 1, true } } },
+    struct time_interval always[] = { { .days_of_month = { &all_days, 1, true } },
+                                      { .days_of_month = { &all_days, 1, true } } },
                          never = { .days_of_month = { NULL, 0, true } };
     struct notify_window mute = { STR("m"), always, 2 }, not_now = { STR("n"), &never, 1 };
     size_t n;
@@ -686,8 +711,11 @@ static void hundreds_of_members_hold_a_notification_back_for_two_minutes_at_most
 
 static struct claim_message from(const char *who, enum claim_kind kind, uint32_t serial)
 {
-    return (struct claim_message){ .kind = kind, .key = claim_key(STR("{}:{}:r/webhook/0")), .holder = str_c(who),
-                                   .serial = serial, .seen = WIRE_TIME_ZERO };
+    return (struct claim_message){ .kind = kind,
+                                   .key = claim_key(STR("{}:{}:r/webhook/0")),
+                                   .holder = str_c(who),
+                                   .serial = serial,
+                                   .seen = WIRE_TIME_ZERO };
 }
 
 static void hear(struct world *w, struct claim_message m)
@@ -754,7 +782,8 @@ static void lender_that_was_silent_is_asked_once_more_when_it_is_missing(void **
 {
     (void)state;
     struct world w;
-    static const struct claim_member without_a[] = { { STR_INIT("a"), false, true }, { STR_INIT("b"), true, false } };
+    static const struct claim_member without_a[] = { { STR_INIT("a"), false, true },
+                                                     { STR_INIT("b"), true, false } };
     const struct claim_members missing = { without_a, 2, 1 };
     begin(&w, 1);
     peers(&w, 2, 1, true);
@@ -869,7 +898,8 @@ static void lender_asks_who_has_its_turn_before_it_takes_it_back(void **state)
         const size_t before = w.claims;
         advance(&w, 3750);
         hear(&w, from("c", CLAIM_DUE, 1));
-        assert_true(w.claims == before + 2 && w.last_claim.kind == CLAIM_BUSY && w.last_claim.wait_ms == 500); /* after a question to all */
+        assert_true(w.claims == before + 2 && w.last_claim.kind == CLAIM_BUSY &&
+                    w.last_claim.wait_ms == 500); /* after a question to all */
         struct claim_message busy = from("b", CLAIM_BUSY, 1);
         busy.wait_ms = 10000;
         hear(&w, busy);
@@ -945,7 +975,9 @@ static void attempt_that_its_flush_ends_without_an_answer_hung(void **state)
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
     sender_begins(&w);
-    struct notify_result r = { .attempt = w.attempts[0].id, .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = 10 };
+    struct notify_result r = {
+        .attempt = w.attempts[0].id, .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = 10
+    };
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
     take_effects(&w);
     assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
@@ -1032,7 +1064,9 @@ static void log_for_a_peer(struct world *w)
 {
     const uint64_t hash = alert_store_next(w->alerts, &(uint32_t){ 0 })->value->nflog_hash;
     struct nflog *peer = nflog_new(3600 * 1000);
-    struct nflog_entry e = { .group_key = STR("{}:{}"), .receiver = { STR("r"), STR("webhook"), 0 }, .firing = &hash,
+    struct nflog_entry e = { .group_key = STR("{}:{}"),
+                             .receiver = { STR("r"), STR("webhook"), 0 },
+                             .firing = &hash,
                              .firing_count = 1 };
     struct buf record = { 0 };
     nflog_log(peer, wall(w), &e, 3600 * 1000, &record);
@@ -1139,7 +1173,8 @@ static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(w.claims, 0);
     const struct str names[] = { STR("webhook"), STR("r") };
-    assert_int_equal(counter_get(metric_vec_counter(notifier_stats(w.nt)->requests_failed, names)), 0);
+    assert_int_equal(counter_get(metric_vec_counter(notifier_stats(w.nt)->requests_failed, names)),
+                     0);
     end(&w);
 }
 
@@ -1201,8 +1236,11 @@ static void dedup_is_asked_again_before_every_retry(void **state)
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     answer(&w, 0, SEND_RETRY, "down");
-    const uint64_t hash = w.attempts[0].n->alerts[0].alert->nflog_hash; /* meanwhile a peer got through */
-    struct nflog_entry e = { .group_key = STR("{}:{}"), .receiver = { STR("r"), STR("webhook"), 0 }, .firing = &hash,
+    const uint64_t hash =
+        w.attempts[0].n->alerts[0].alert->nflog_hash; /* meanwhile a peer got through */
+    struct nflog_entry e = { .group_key = STR("{}:{}"),
+                             .receiver = { STR("r"), STR("webhook"), 0 },
+                             .firing = &hash,
                              .firing_count = 1 };
     struct buf record = { 0 };
     nflog_log(w.log, wall(&w), &e, 3600 * 1000, &record);
@@ -1260,8 +1298,10 @@ static void resolved_alert_of_a_notification_has_its_last_end(void **state)
     outcome(&w);
     w.now = mono_add(w.now, 50 * 1000);
     struct label l[] = { { STR("alertname"), STR("A") } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 1), .generator_url = STR_EMPTY,
-                               .starts_at = s->value->starts_at, .ends_at = wire_time_add_ms(wall(&w), 100 * 1000),
+    struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = s->value->starts_at,
+                               .ends_at = wire_time_add_ms(wall(&w), 100 * 1000),
                                .updated_at = wall(&w) };
     assert_int_equal(alert_store_put(w.alerts, wall(&w), &spec, &s), ALERT_RESENT);
     w.now = mono_add(w.now, 101 * 1000); /* runs out */
@@ -1324,8 +1364,10 @@ static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
     const struct wire_time alive = wall(&w);
     advance(&w, 60000);
     assert_int_equal(alert_store_restored(w.alerts, alive, wall(&w)), 1);
-    const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
-                                      .resolved = &v[0]->value->nflog_hash, .resolved_count = 1 };
+    const struct nflog_entry told = { .group_key = w.group_key,
+                                      .receiver = { STR("r"), STR("webhook"), 0 },
+                                      .resolved = &v[0]->value->nflog_hash,
+                                      .resolved_count = 1 };
     nflog_log(w.log, wire_time_add_ms(alive, 50000), &told, 3600 * 1000, &record);
     flush_with(&w, v, 2, NULL, NULL);
     assert_true(w.attempts[0].n->alerts[0].resolved);
@@ -1337,8 +1379,11 @@ static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
 static struct alert_slot *put_by(struct world *w, const char *url, struct wire_time starts_at)
 {
     struct label l[] = { { STR("alertname"), STR("A") } };
-    const struct alert_spec spec = { .labels = labels_normalize(l, 1), .generator_url = str_c(url), .starts_at = starts_at,
-                                     .ends_at = wire_time_add_ms(wall(w), 240000), .updated_at = wall(w) };
+    const struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                                     .generator_url = str_c(url),
+                                     .starts_at = starts_at,
+                                     .ends_at = wire_time_add_ms(wall(w), 240000),
+                                     .updated_at = wall(w) };
     struct alert_slot *s;
     alert_store_put(w->alerts, wall(w), &spec, &s);
     return s;
@@ -1356,12 +1401,13 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
         int64_t restored_ms;
     } cases[] = {
         { rule, -230000, 10000, false, false, 0 },
-        { rule, -229999, 10000, false, true, 0 },  /* no copy can have run out: it fires anew */
-        { rule, -229999, 10000, false, false, 1 }, /* the process before has heard it, and missed the end */
-        { rule, -600000, 0, false, true, 0 },      /* repeated since */
+        { rule, -229999, 10000, false, true, 0 }, /* no copy can have run out: it fires anew */
+        { rule, -229999, 10000, false, false,
+          1 }, /* the process before has heard it, and missed the end */
+        { rule, -600000, 0, false, true, 0 }, /* repeated since */
         { rule, -600000, 1, false, false, 0 },
         { rule, -600000, 20000, false, false, 0 },
-        { rule, -600000, 20001, false, true, 0 },  /* by a clock that is ahead */
+        { rule, -600000, 20001, false, true, 0 }, /* by a clock that is ahead */
         { rule, -600000, 10000, true, true, 0 },
         { "http://script", -600000, 10000, false, true, 1 }, /* may never say it again */
     };
@@ -1369,11 +1415,14 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
         struct world w;
         struct buf record = { 0 };
         begin(&w, 1);
-        const struct wire_time heard = wall(&w), starts = wire_time_add_ms(heard, cases[i].starts_ms);
+        const struct wire_time heard = wall(&w),
+                               starts = wire_time_add_ms(heard, cases[i].starts_ms);
         struct alert_slot *s = put_by(&w, cases[i].url, starts);
         const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
-        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .resolved = &hash, .resolved_count = 1 };
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = &hash,
+                                          .resolved_count = 1 };
         (void)alert_store_restored(w.alerts, heard, wire_time_add_ms(heard, cases[i].restored_ms));
         advance(&w, 20000);
         nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &told, 3600 * 1000, &record);
@@ -1494,7 +1543,8 @@ static void end_of_what_fires_again_when_the_turn_comes_is_not_told(void **state
 }
 
 /* The peer flushed later, as it does after a reload, and knows of another alert. */
-static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told(void **state)
+static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told(
+    void **state)
 {
     (void)state;
     for (int end_told = 0; end_told < 2; end_told++) {
@@ -1508,9 +1558,12 @@ static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_p
         struct alert_slot *a = put(&w, "A", -1);
         flush(&w, a);
         advance(&w, 2000);
-        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash, .firing_count = 1,
-                                          .resolved = &a->value->nflog_hash, .resolved_count = (size_t)end_told };
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash,
+                                          .firing_count = 1,
+                                          .resolved = &a->value->nflog_hash,
+                                          .resolved_count = (size_t)end_told };
         nflog_log(w.log, wall(&w), &told, HOUR_MS, &record);
         advance(&w, 15000);
         assert_int_equal(w.attempts_count, end_told ? 1 : 2);
@@ -1525,9 +1578,9 @@ static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own
     struct world w;
     begin_as(&w, 1);
     advance(&w, 15000);
-    EXPECT(&w,
-           "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; @12200 due 1; @13800 due 1; "
-           "@14900 due 1; @15000 attempt 1");
+    EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; "
+               "@12200 due 1; @13800 due 1; "
+               "@14900 due 1; @15000 attempt 1");
     assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_sent), 9);
     assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_waited), 0);
     assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
@@ -1535,7 +1588,8 @@ static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own
     end(&w);
 }
 
-static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for(void **state)
+static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for(
+    void **state)
 {
     (void)state;
     for (int speaks = 0; speaks < 2; speaks++) {
@@ -1548,8 +1602,10 @@ static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_wai
         mark(&w);
         answer(&w, 0, SEND_RETRY, "down");
         advance(&w, 2500);
-        EXPECT(&w, speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; @2400 due 2; @2500 attempt 2"
-                          : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
+        EXPECT(&w,
+               speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
+                        "@2400 due 2; @2500 attempt 2"
+                      : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
         end(&w);
     }
 }
@@ -1652,7 +1708,8 @@ static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **
         if (busy)
             reply(&w, "c", CLAIM_BUSY, 4000);
         advance(&w, 5000);
-        EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1" : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+        EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1"
+                        : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
         end(&w);
     }
 }
@@ -1683,11 +1740,13 @@ static void the_own_time_follows_the_position_down_but_not_up(void **state)
         struct world w;
         const size_t after = 3 - before;
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ others + 2 - before, before + 1, before }, true);
+        notifier_set_peers(
+            w.nt, w.now, &(struct claim_members){ others + 2 - before, before + 1, before }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         advance(&w, 1000);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ others + 2 - after, after + 1, after }, true);
+        notifier_set_peers(w.nt, w.now,
+                           &(struct claim_members){ others + 2 - after, after + 1, after }, true);
         advance(&w, 20000);
         EXPECT(&w, "@15000 attempt 1");
         assert_int_equal(w.attempts[0].begin_by.ms, 0);
@@ -1695,7 +1754,8 @@ static void the_own_time_follows_the_position_down_but_not_up(void **state)
     }
 }
 
-static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(void **state)
+static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(
+    void **state)
 {
     (void)state;
     static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false },
@@ -1704,7 +1764,9 @@ static void when_the_members_change_a_question_is_asked_again_and_anew_of_anothe
     static const struct claim_member renamed[] = { { STR_INIT("a"), true, false },
                                                    { STR_INIT("bb"), true, false },
                                                    { STR_INIT("c"), true, false } };
-    const struct claim_members changes[] = { { abc, 3, 2 }, { renamed, 3, 2 }, { a_is_plain, 3, 2 } };
+    const struct claim_members changes[] = { { abc, 3, 2 },
+                                             { renamed, 3, 2 },
+                                             { a_is_plain, 3, 2 } };
     static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
         struct world w;
@@ -1769,7 +1831,8 @@ static void with_the_lender_dead_only_one_of_two_retries_is_made_however_they_li
                 pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
             }
         if (w[0].attempts_count + w[1].attempts_count != 3)
-            fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms, w[0].attempts_count, w[1].attempts_count);
+            fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms,
+                     w[0].attempts_count, w[1].attempts_count);
         end(&w[0]);
         end(&w[1]);
     }
@@ -1794,7 +1857,8 @@ static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(
         result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("refused") });
         hear(&w, from("b", CLAIM_ASK, 2));
         hear(&w, from("c", CLAIM_DUE, 3));
-        assert_true(str_starts(buf_view(&w.trace), STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
+        assert_true(str_starts(buf_view(&w.trace),
+                               STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
         assert_int_equal(w.last_claim.wait_ms, cases[i].loan_ms);
         end(&w);
     }
@@ -1853,8 +1917,9 @@ static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(v
         double usual_s, took_s;
         bool begun, paused, hung;
     } cases[] = {
-        { 0, 3.75, true, false, true }, { 0, 3.749, true, false, false }, { 0, 10, false, false, false },
-        { 0, 10, true, true, false },   { 2, 8, true, false, false },     { 2, 8.005, true, false, true },
+        { 0, 3.75, true, false, true }, { 0, 3.749, true, false, false },
+        { 0, 10, false, false, false }, { 0, 10, true, true, false },
+        { 2, 8, true, false, false },   { 2, 8.005, true, false, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
@@ -1866,8 +1931,9 @@ static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(v
         if (cases[i].paused)
             notifier_paused(w.nt, w.now);
         mark(&w);
-        result(&w,
-               (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = cases[i].took_s });
+        result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+                                           .error = STR("timed out"),
+                                           .seconds = cases[i].took_s });
         EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
         end(&w);
     }
@@ -1878,21 +1944,24 @@ static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void *
     (void)state;
     for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
         struct world w;
-        const bool its_own =
-            reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED && reason != SEND_REASON_DEADLINE;
+        const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED &&
+                             reason != SEND_REASON_DEADLINE;
         begin(&w, 1);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         for (int i = 0; i < 2; i++) {
             sender_begins(&w);
             advance(&w, 15000);
-            result(&w, (struct notify_result){
-                           .verdict = SEND_RETRY, .reason = i ? reason : SEND_REASON_OTHER, .error = STR("no") });
+            result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+                                               .reason = i ? reason : SEND_REASON_OTHER,
+                                               .error = STR("no") });
         }
         result(&w, (struct notify_result){ .verdict = SEND_DONE });
-        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers again; attempt 3; "
+        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers "
+                             "again; attempt 3; "
                              "recovered; record"
-                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt 3; answers again; "
+                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt "
+                             "3; answers again; "
                              "recovered; record");
         end(&w);
     }
@@ -1909,7 +1978,8 @@ static void a_way_that_hangs_offers_its_turn_once_and_borrows_none(void **state)
     assert_int_equal(outcome(&w), 0);
     struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 2000);
-    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
+    EXPECT(&w,
+           "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
     notifier_abandon(w.nt, f, &w.out);
     result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("no") });
     peers(&w, 3, 2, true);
@@ -1992,7 +2062,8 @@ static bool new_group_tries(struct world *w, int number)
     return w->attempts_count > before;
 }
 
-static void after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four(void **state)
+static void after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -2028,7 +2099,8 @@ static void a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_oth
     peers(&w, 3, 0, true);
     for (int i = 0; i < 17; i++) {
         assert_true(new_group_tries(&w, i));
-        answer_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED, i < 16 ? "down" : "slow down");
+        answer_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED,
+                       i < 16 ? "down" : "slow down");
     }
     mark(&w);
     w.timeout_ms = 100;
@@ -2052,7 +2124,8 @@ static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **
     begin(&w, 1);
     w.integrations[0].alerts_max = 4;
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
-        v[i] = put(&w, (char[]){ (char)('a' + i / 26), (char)('a' + i % 26), 0 }, i % 2 ? HOUR_MS : 0);
+        v[i] =
+            put(&w, (char[]){ (char)('a' + i / 26), (char)('a' + i % 26), 0 }, i % 2 ? HOUR_MS : 0);
     silence_all(&w, "ez");
     flush_with(&w, v, ARRAY_LEN(v), NULL, NULL);
     const struct notification *n = w.attempts[0].n;
@@ -2060,16 +2133,19 @@ static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **
                 str_eq(n->external_url, STR("http://am")));
     assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 1);
-    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 }, &w.out); /* nobody's */
+    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 },
+                    &w.out); /* nobody's */
     notifier_result(w.nt, w.now, wall(&w),
-                    &(struct notify_result){ .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 },
+                    &(struct notify_result){
+                        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 },
                     &w.out);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0);
     const struct notify_notice *sent = &w.out.v[0].notice;
     assert_true(sent->kind == NOTIFY_NOTICE_SENT && sent->attempts == 1 && sent->seconds == 0.5);
     assert_true(str_eq(sent->group_key, w.group_key) && str_eq(sent->receiver, STR("r")) &&
                 str_eq(sent->integration, STR("webhook[0]")));
-    assert_true(sent->alerts == ARRAY_LEN(v) - 1 && sent->cut == ARRAY_LEN(v) - 5 && sent->resolved == 2);
+    assert_true(sent->alerts == ARRAY_LEN(v) - 1 && sent->cut == ARRAY_LEN(v) - 5 &&
+                sent->resolved == 2);
     assert_int_equal(sent->listed_count, NOTIFY_LISTED_MAX);
     for (size_t i = 0; i < NOTIFY_LISTED_MAX; i++)
         assert_true(sent->listed[i].fp == v[i]->fp && sent->listed[i].resolved == (i % 2 == 0));
@@ -2082,21 +2158,22 @@ static void receiver_data_of_every_kind_comes_back(void **state)
     struct world w;
     begin(&w, 1);
     const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
-                                           { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
-                                           { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 0.5 } };
+                                        { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
+                                        { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 0.5 } };
     flush(&w, put(&w, "A", HOUR_MS));
     result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
     flush(&w, put(&w, "B", HOUR_MS));
     assert_int_equal(w.attempts[1].n->data_count, 3);
     for (size_t i = 0; i < 3; i++) {
         const struct nflog_value *v = &w.attempts[1].n->data[i];
-        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind && str_eq(v->s, data[i].s) &&
-                    v->i == data[i].i && v->d == data[i].d);
+        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind &&
+                    str_eq(v->s, data[i].s) && v->i == data[i].i && v->d == data[i].d);
     }
     end(&w);
 }
 
-static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order(void **state)
+static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order(
+    void **state)
 {
     (void)state;
     static const size_t sizes[] = { 32, 100, 8193 };
@@ -2115,7 +2192,8 @@ static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_a
             start_flush(&w, v, n, NULL, NULL);
             for (; until_deadline(&w) <= 0; steps++)
                 step(&w);
-            assert_in_range(steps, 3 * n / 1000 + 1, 3 * n / 1000 + 3); /* inhibition, silences, hashes */
+            assert_in_range(steps, 3 * n / 1000 + 1,
+                            3 * n / 1000 + 3); /* inhibition, silences, hashes */
             assert_int_equal(w.attempts_count, 1);
             assert_int_equal(w.attempts[0].n->alerts_count, n);
             answer(&w, 0, SEND_DONE, "");
@@ -2138,7 +2216,9 @@ static void a_retry_leaves_out_what_was_silenced_a_second_after_it_looked(void *
         advance(&w, ms);
         answer(&w, 0, SEND_RETRY, "down");
         assert_int_equal(w.attempts[1].n->alerts_count, ms < 1000 ? 2 : 1);
-        assert_false(w.attempts[1].n->alerts[w.attempts[1].n->alerts_count - 1].resolved); /* as the flush saw it */
+        assert_false(w.attempts[1]
+                         .n->alerts[w.attempts[1].n->alerts_count - 1]
+                         .resolved); /* as the flush saw it */
         assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), ms == 1000);
         end(&w);
     }
@@ -2157,7 +2237,8 @@ static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **stat
         put(&w, "B", 0);
         log_for_a_peer(&w); /* of A */
         advance(&w, 750);
-        assert_int_equal(w.attempts[1].n->reason, ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
+        assert_int_equal(w.attempts[1].n->reason,
+                         ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
         assert_int_equal(w.attempts[1].n->alerts[1].resolved, ms);
         end(&w);
     }
@@ -2228,11 +2309,13 @@ static void a_flush_that_is_held_halfway_begins_again(void **state)
     (void)state;
     struct world w;
     begin(&w, 1);
-    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS), put(&w, "C", HOUR_MS) };
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS),
+                               put(&w, "C", HOUR_MS) };
     silence_all(&w, "A");
     start_flush(&w, v, 3, NULL, NULL);
     notifier_step(w.nt, w.now, wall(&w), 8, &w.out); /* all but the last are hashed */
-    assert_true(w.out.n == 1 && w.out.v[0].notice.kind == NOTIFY_NOTICE_FLUSHING && w.out.v[0].notice.alerts == 3);
+    assert_true(w.out.n == 1 && w.out.v[0].notice.kind == NOTIFY_NOTICE_FLUSHING &&
+                w.out.v[0].notice.alerts == 3);
     notify_out_reset(&w.out);
     notifier_hold(w.nt, w.now, true);
     silence_all(&w, "B");
@@ -2240,7 +2323,8 @@ static void a_flush_that_is_held_halfway_begins_again(void **state)
     notifier_step(w.nt, w.now, wall(&w), 1000, &w.out);
     assert_int_equal(w.out.n, 1);
     take_effects(&w);
-    assert_true(w.attempts[0].n->alerts_count == 1 && w.attempts[0].n->alerts[0].alert == v[2]->value);
+    assert_true(w.attempts[0].n->alerts_count == 1 &&
+                w.attempts[0].n->alerts[0].alert == v[2]->value);
     answer(&w, 0, SEND_DONE, "");
     flush(&w, v[1]);
     flush(&w, v[2]);
@@ -2275,8 +2359,10 @@ static void the_errors_of_all_integrations_are_one_line_each(void **state)
     advance(&w, 60000);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
     EXPECT(&w, "@0 attempt 1; attempt 1; refused; @60000 refused; failed");
-    assert_string_equal(w.error, "r/webhook[1]: notify retry canceled due to unrecoverable error after 1 attempts: no\n"
-                                 "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
+    assert_string_equal(
+        w.error,
+        "r/webhook[1]: notify retry canceled due to unrecoverable error after 1 attempts: no\n"
+        "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
     end(&w);
 }
 
@@ -2334,7 +2420,8 @@ static void an_abandoned_attempt_that_fails_is_not_made_again(void **state)
     mark(&w);
     notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
     notifier_cancel_all(w.nt, &w.out);
-    assert_int_equal(w.out.v[0].attempt.id + w.out.v[1].attempt.id, w.attempts[0].id + w.attempts[1].id);
+    assert_int_equal(w.out.v[0].attempt.id + w.out.v[1].attempt.id,
+                     w.attempts[0].id + w.attempts[1].id);
     answer(&w, 0, SEND_RETRY, "down");
     answer(&w, 1, SEND_RETRY, "down");
     advance(&w, 100000);
@@ -2361,7 +2448,8 @@ static size_t series(struct world *w, bool named, const char *text)
     struct buf all = { 0 };
     size_t n = 0;
     metric_registry_add(r, named ? notify_metrics_named : notify_metrics,
-                        named ? notify_metrics_named_count : notify_metrics_count, notifier_stats(w->nt), NULL, NULL);
+                        named ? notify_metrics_named_count : notify_metrics_count,
+                        notifier_stats(w->nt), NULL, NULL);
     metric_registry_walk(r, write_sample, &all);
     for (struct str rest = buf_view(&all), line; rest.n && str_split(&rest, ';', &line);)
         n += str_contains(line, str_c(text));
@@ -2370,7 +2458,8 @@ static size_t series(struct world *w, bool named, const char *text)
     return n;
 }
 
-static void every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload(void **state)
+static void every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload(
+    void **state)
 {
     (void)state;
     for (int named = 0; named < 2; named++) {
@@ -2384,9 +2473,11 @@ static void every_series_is_there_from_the_start_and_those_with_names_begin_anew
                     gauge_get(&notifier_stats(w.nt)->integrations) == 2);
         flush(&w, put(&w, "A", HOUR_MS));
         answer(&w, 0, SEND_DONE, "");
-        result(&w,
-               (struct notify_result){
-                   .verdict = SEND_FAIL, .reason = SEND_REASON_AUTH, .error = STR("no"), .requests = 3, .seconds = 2 });
+        result(&w, (struct notify_result){ .verdict = SEND_FAIL,
+                                           .reason = SEND_REASON_AUTH,
+                                           .error = STR("no"),
+                                           .requests = 3,
+                                           .seconds = 2 });
         static const char *const counted[][2] = {
             { "_total webhook 2", "_total webhook r 2" },
             { "requests_total webhook 4", "requests_total webhook r 4" },
@@ -2426,7 +2517,8 @@ static const char *event_types(const struct event_lines *ev, struct str *last)
     static char letters[32];
     enum event_type type;
     size_t n = 0;
-    for (struct str rest = buf_view(&ev->lines); events_take(&rest, &type, last) && n < sizeof letters - 1;)
+    for (struct str rest = buf_view(&ev->lines);
+         events_take(&rest, &type, last) && n < sizeof letters - 1;)
         letters[n++] = event_type_name(type).p[0];
     letters[n] = 0;
     return letters;
@@ -2437,25 +2529,31 @@ static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void 
     (void)state;
     struct world w;
     struct event_lines ev = { 0 };
-    struct matcher source = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("A") }, target = source;
+    struct matcher source = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("A") },
+                   target = source;
     struct str last;
     char muted[96];
     target.value = STR("B");
     begin_with(&w, 1, (struct notify_options){ .events = &ev });
     inhibitor_free(w.inhibitor);
-    w.inhibitor = inhibitor_new(&(struct inhibit_rule){ STR("n"), { &source, 1 }, { &target, 1 }, NULL, 0 }, 1, w.alerts);
-    struct alert_slot *v[] = { put(&w, "B", HOUR_MS), put(&w, "A", HOUR_MS), put(&w, "C", HOUR_MS) };
+    w.inhibitor = inhibitor_new(
+        &(struct inhibit_rule){ STR("n"), { &source, 1 }, { &target, 1 }, NULL, 0 }, 1, w.alerts);
+    struct alert_slot *v[] = { put(&w, "B", HOUR_MS), put(&w, "A", HOUR_MS),
+                               put(&w, "C", HOUR_MS) };
     inhibitor_put(w.inhibitor, v[1]);
     silence_all(&w, "B"); /* inhibition comes first */
     for (size_t i = 0; i < 17; i++)
         silence_all(&w, "C");
     struct notify_flush *f = flush_with(&w, v, 3, NULL, NULL);
     answer(&w, 0, SEND_DONE, "");
-    assert_string_equal(event_types(&ev, &last), "issssssssssssssssn"); /* sixteen silences at most */
+    assert_string_equal(event_types(&ev, &last),
+                        "issssssssssssssssn"); /* sixteen silences at most */
     (void)snprintf(muted, sizeof muted, "\"mutedAlerts\":[{\"hash\":\"%llu\"},{\"hash\":\"%llu\"}]",
-                   (unsigned long long)v[0]->value->nflog_hash, (unsigned long long)v[2]->value->nflog_hash);
+                   (unsigned long long)v[0]->value->nflog_hash,
+                   (unsigned long long)v[2]->value->nflog_hash);
     assert_true(str_contains(last, str_c(muted)));
-    assert_true(str_contains(last, STR("\"repeatInterval\":\"3600s\",\"reason\":\"NOTIFY_REASON_FIRST_NOTIFICATION\",\"flushId\":\"1767225600500\"")));
+    assert_true(str_contains(last, STR("\"repeatInterval\":\"3600s\",\"reason\":\"NOTIFY_REASON_"
+                                       "FIRST_NOTIFICATION\",\"flushId\":\"1767225600500\"")));
     assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_inhibition), 1);
     size_t n;
     const struct notify_alert *seen = notify_flush_alerts(f, &n);
@@ -2488,16 +2586,24 @@ static void any_window_of_a_route_may_hold_the_tick(void **state)
 {
     (void)state;
     const struct interval_range all_days = { 1, 31 };
-    const struct time_interval items[] = { { .days_of_month = { NULL, 0, true } }, { .days_of_month = { &all_days, 1, true } } };
+    const struct time_interval items[] = { { .days_of_month = { NULL, 0, true } },
+                                           { .days_of_month = { &all_days, 1, true } } };
     for (size_t holds = 0; holds < 2; holds++) {
         struct world w;
         char name[] = "first";
-        const struct notify_window windows[] = { { str_c(name), items, 1 + holds }, { STR("second"), items, 1 + holds } };
+        const struct notify_window windows[] = { { str_c(name), items, 1 + holds },
+                                                 { STR("second"), items, 1 + holds } };
         size_t n;
         bool ran;
         begin(&w, 1);
-        const struct notify_flush_spec spec = { .receivers = &w.receivers, .timeout_ms = 1, .tick = wall(&w), .inhibitor = w.inhibitor,
-                                                .active = windows, .active_count = 2, .mute = windows, .mute_count = 2 };
+        const struct notify_flush_spec spec = { .receivers = &w.receivers,
+                                                .timeout_ms = 1,
+                                                .tick = wall(&w),
+                                                .inhibitor = w.inhibitor,
+                                                .active = windows,
+                                                .active_count = 2,
+                                                .mute = windows,
+                                                .mute_count = 2 };
         struct notify_alert *alert = MEM_NEW(struct notify_alert);
         alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
         const struct notify_flush *f = notifier_flush(w.nt, w.now, &spec, alert, 1);
@@ -2542,12 +2648,17 @@ static void an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_an
         begin(&w, 1);
         struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
         const uint64_t hash = v[0]->value->nflog_hash;
-        const uint64_t ended[] = { hash + 1, hash + 2, hash - 1, hash + 3, cases[i].of_it ? hash : hash + 4, hash - 2, hash + 5 };
+        const uint64_t ended[] = {
+            hash + 1, hash + 2, hash - 1, hash + 3, cases[i].of_it ? hash : hash + 4,
+            hash - 2, hash + 5
+        };
         const struct wire_time alive = wall(&w);
         advance(&w, 60000);
         alert_store_restored(w.alerts, alive, wall(&w));
-        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .resolved = ended, .resolved_count = ARRAY_LEN(ended) };
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = ended,
+                                          .resolved_count = ARRAY_LEN(ended) };
         nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &told, HOUR_MS, &record);
         flush_with(&w, v, 2, NULL, NULL);
         assert_int_equal(alert_store_held_count(w.alerts), !cases[i].released);
@@ -2565,7 +2676,8 @@ static void effects_take_their_texts_with_them_at_a_reset(void **state)
     notify_out_init(&out);
     notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
     notify_out_reset(&out);
-    assert_true(out.n == 0 && out.arena.used_bytes == 0 && notify_out_add(&out, NOTIFY_HEAR)->bytes.n == 0);
+    assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
+                notify_out_add(&out, NOTIFY_HEAR)->bytes.n == 0);
     notify_out_deinit(&out);
     notify_out_deinit(&out);
 }
@@ -2678,7 +2790,8 @@ static struct alert_slot **put_many(struct world *w, size_t n)
 static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ(void **state)
 {
     (void)state;
-    static const uint64_t masks[] = { UINT64_MAX, 0xFF, 0xFF00000000000000, 0x8000000000010100, 0xFF00FF };
+    static const uint64_t masks[] = { UINT64_MAX, 0xFF, 0xFF00000000000000, 0x8000000000010100,
+                                      0xFF00FF };
     static const size_t sizes[] = { 2, 3, 32, 33, 300 };
     for (size_t k = 0; k < ARRAY_LEN(masks) * ARRAY_LEN(sizes); k++) {
         struct world w;
@@ -2688,7 +2801,8 @@ static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_dif
         begin(&w, 1);
         struct alert_slot **v = put_many(&w, n);
         for (size_t i = 0; i < n; i++)
-            ((struct alert *)(uintptr_t)v[i]->value)->nflog_hash = rng_u64(&rng) & masks[k / ARRAY_LEN(sizes)];
+            ((struct alert *)(uintptr_t)v[i]->value)->nflog_hash =
+                rng_u64(&rng) & masks[k / ARRAY_LEN(sizes)];
         flush_with(&w, v, n, NULL, NULL);
         advance(&w, 0);
         answer(&w, 0, SEND_DONE, "");
@@ -2727,7 +2841,8 @@ static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(v
     }
 }
 
-static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier(void **state)
+static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -2736,12 +2851,15 @@ static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outli
     struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
     answer(&w, 0, SEND_DONE, "");
     notify_flush_free(w.nt, f);
-    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0 && notifier_deadline(w.nt).ms == MONO_NEVER.ms);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0 &&
+                notifier_deadline(w.nt).ms == MONO_NEVER.ms);
     notifier_free(w.nt);
     w.nt = NULL;
     struct nflog *peer = nflog_new(HOUR_MS);
-    nflog_log(peer, wall(&w), &(struct nflog_entry){ .group_key = STR("g"), .receiver = { STR("r"), STR("webhook"), 0 } },
-              HOUR_MS, &entries);
+    nflog_log(
+        peer, wall(&w),
+        &(struct nflog_entry){ .group_key = STR("g"), .receiver = { STR("r"), STR("webhook"), 0 } },
+        HOUR_MS, &entries);
     nflog_replica(w.log).merge(w.log, wall(&w), buf_view(&entries), 1, NULL, NULL);
     nflog_free(peer);
     buf_deinit(&entries);
@@ -2757,7 +2875,9 @@ static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
         int64_t after_ms;
         bool held;
         size_t cost;
-    } cases[] = { { 999, false, 1 + 11 }, { 1000, false, 1 + 11 + 40 }, { 999, true, 1 + 11 + 40 + 10 } };
+    } cases[] = { { 999, false, 1 + 11 },
+                  { 1000, false, 1 + 11 + 40 },
+                  { 999, true, 1 + 11 + 40 + 10 } };
     for (size_t k = 0; k < 2 * ARRAY_LEN(cases); k++) {
         struct world w;
         begin(&w, 2);
@@ -2798,10 +2918,12 @@ static void a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_ag
     end(&w);
 }
 
-static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken(void **state)
+static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken(
+    void **state)
 {
     (void)state;
-    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2", "@0 due 3; busy 7 to c for 200",
+    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2",
+                                        "@0 due 3; busy 7 to c for 200",
                                         "@0 due 3; busy 7 to c for 200" };
     for (size_t i = 0; i < ARRAY_LEN(then); i++) {
         struct world w;
@@ -2836,10 +2958,12 @@ static void an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once
     struct buf record = { 0 };
     begin(&w, 2);
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 0) };
-    const struct nflog_entry e = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 } };
+    const struct nflog_entry e = { .group_key = w.group_key,
+                                   .receiver = { STR("r"), STR("webhook"), 0 } };
     nflog_log(w.log, wire_time_add_ms(wall(&w), 60000), &e, HOUR_MS, &record);
     flush_with(&w, v, 2, NULL, NULL);
-    assert_true(w.attempts[0].n->alerts_count == 2 && w.attempts[1].n->alerts_count == 1); /* which wants no resolved ones */
+    assert_true(w.attempts[0].n->alerts_count == 2 &&
+                w.attempts[1].n->alerts_count == 1); /* which wants no resolved ones */
     answer(&w, 0, SEND_RETRY, "down");
     advance(&w, 750);
     assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
@@ -2940,7 +3064,8 @@ static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void 
             advance(&w, until_deadline(&w));
         }
         advance(&w, 2000); /* longer than its next back-off */
-        for (int i = (int)tries - 1; i <= 16; i++) { /* the last of them takes what is allowed to the fresh */
+        for (int i = (int)tries - 1; i <= 16;
+             i++) { /* the last of them takes what is allowed to the fresh */
             assert_true(new_group_tries(&w, i));
             answer(&w, w.attempts_count - 1, SEND_RETRY, "down");
         }
@@ -2951,16 +3076,21 @@ static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void 
     }
 }
 
-static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there(void **state)
+static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there(
+    void **state)
 {
     (void)state;
     static const struct {
         bool claims, absent; /* of the first of three; the second is plain */
         const char *then;
-    } cases[] = { { false, false, "@30000 attempt 1" }, { false, true, "@7500 due 1" }, { true, false, "@22500 due 1" } };
+    } cases[] = { { false, false, "@30000 attempt 1" },
+                  { false, true, "@7500 due 1" },
+                  { true, false, "@22500 due 1" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
-        struct claim_member v[] = { { STR("a"), false, false }, { STR("b"), false, false }, abc[2] };
+        struct claim_member v[] = { { STR("a"), false, false },
+                                    { STR("b"), false, false },
+                                    abc[2] };
         begin(&w, 1);
         notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
         v[0] = (struct claim_member){ STR("a"), cases[i].claims, cases[i].absent };
@@ -2992,7 +3122,10 @@ static void a_lender_that_is_missing_has_a_third_of_the_time_to_answer(void **st
     (void)state;
     struct world w;
     begin(&w, 1);
-    notifier_set_peers(w.nt, w.now, &(struct claim_members){ (struct claim_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 }, true);
+    notifier_set_peers(w.nt, w.now,
+                       &(struct claim_members){
+                           (struct claim_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
+                       true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 500);
@@ -3010,11 +3143,13 @@ static void each_attempt_is_overdue_and_begun_on_its_own(void **state)
     answer(&w, 0, SEND_RETRY, "down");
     assert_false(atomic_load(&w.attempts[1].n->begun));
     answer(&w, 1, SEND_RETRY, "down");
-    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
+    EXPECT(&w,
+           "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
     end(&w);
 }
 
-static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once(void **state)
+static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -3050,7 +3185,8 @@ static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
     end(&w);
 }
 
-static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route(void **state)
+static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route(
+    void **state)
 {
     (void)state;
     struct world w;
@@ -3059,8 +3195,11 @@ static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_o
     struct label group = { STR("g"), STR("1") }, route = { STR("r"), STR("2") };
     struct matcher m = { .op = MATCH_EQ, .name = STR("team"), .value = STR("db") };
     begin_with(&w, 1, (struct notify_options){ .events = &ev });
-    const struct notify_flush_spec spec = { .receivers = &w.receivers, .timeout_ms = 1, .inhibitor = w.inhibitor,
-                                            .group_labels = { &group, 1 }, .route_labels = { &route, 1 },
+    const struct notify_flush_spec spec = { .receivers = &w.receivers,
+                                            .timeout_ms = 1,
+                                            .inhibitor = w.inhibitor,
+                                            .group_labels = { &group, 1 },
+                                            .route_labels = { &route, 1 },
                                             .matchers = &(struct matchers){ &m, 1 } };
     struct notify_alert *alert = MEM_NEW(struct notify_alert);
     alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
@@ -3106,7 +3245,8 @@ static void what_ends_with_its_configuration_says_nothing_of_an_outage(void **st
     end(&w);
 }
 
-static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight(void **state)
+static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight(
+    void **state)
 {
     (void)state;
     for (int queued = 0; queued < 2; queued++) {
@@ -3181,9 +3321,11 @@ int main(void)
         cmocka_unit_test(who_fails_slowly_lets_each_of_the_others_try_first),
         cmocka_unit_test(who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next),
         cmocka_unit_test(end_of_what_fires_again_when_the_turn_comes_is_not_told),
-        cmocka_unit_test(group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told),
+        cmocka_unit_test(
+            group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told),
         cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
-        cmocka_unit_test(before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
+        cmocka_unit_test(
+            before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
         cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
         cmocka_unit_test(a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends),
         cmocka_unit_test(a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near),
@@ -3191,7 +3333,8 @@ int main(void)
         cmocka_unit_test(a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it),
         cmocka_unit_test(so_does_one_that_has_just_settled),
         cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
-        cmocka_unit_test(when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
+        cmocka_unit_test(
+            when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
         cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),
         cmocka_unit_test(with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie),
         cmocka_unit_test(a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds),
@@ -3203,11 +3346,13 @@ int main(void)
         cmocka_unit_test(a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up),
         cmocka_unit_test(an_attempt_that_hangs_makes_way_for_the_group_after_a_reload),
         cmocka_unit_test(the_back_off_grows_by_half_up_to_a_minute),
-        cmocka_unit_test(after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four),
+        cmocka_unit_test(
+            after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four),
         cmocka_unit_test(a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others),
         cmocka_unit_test(a_notification_has_the_group_and_its_notice_the_first_alerts),
         cmocka_unit_test(receiver_data_of_every_kind_comes_back),
-        cmocka_unit_test(a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order),
+        cmocka_unit_test(
+            a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order),
         cmocka_unit_test(a_retry_leaves_out_what_was_silenced_a_second_after_it_looked),
         cmocka_unit_test(a_peers_newer_entry_makes_a_run_look_at_its_alerts_again),
         cmocka_unit_test(an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part),
@@ -3219,7 +3364,8 @@ int main(void)
         cmocka_unit_test(flushes_are_done_in_order_but_for_those_that_are_abandoned),
         cmocka_unit_test(a_flush_that_is_abandoned_in_line_lets_the_others_go_on),
         cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
-        cmocka_unit_test(every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
+        cmocka_unit_test(
+            every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
         cmocka_unit_test(a_step_takes_no_more_runs_than_its_budget),
         cmocka_unit_test(what_mutes_an_alert_is_told_and_a_notification_names_the_muted),
         cmocka_unit_test(receivers_go_with_their_last_reference),
@@ -3229,15 +3375,18 @@ int main(void)
         cmocka_unit_test(effects_take_their_texts_with_them_at_a_reset),
         cmocka_unit_test(a_question_is_asked_anew_when_a_peer_has_said_a_part),
         cmocka_unit_test(a_loan_and_an_offer_end_with_the_entry),
-        cmocka_unit_test(a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
+        cmocka_unit_test(
+            a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
         cmocka_unit_test(a_lender_that_was_silent_is_waited_for_again_when_the_members_change),
         cmocka_unit_test(a_step_without_budget_does_nothing),
         cmocka_unit_test(a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ),
         cmocka_unit_test(a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands),
-        cmocka_unit_test(a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
+        cmocka_unit_test(
+            a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
         cmocka_unit_test(a_run_is_charged_by_the_alerts_that_it_looks_at),
         cmocka_unit_test(a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again),
-        cmocka_unit_test(who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken),
+        cmocka_unit_test(
+            who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken),
         cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
         cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
         cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
@@ -3245,16 +3394,20 @@ int main(void)
         cmocka_unit_test(no_question_has_the_number_of_none),
         cmocka_unit_test(a_flush_needs_no_more_scratch_than_the_one_before),
         cmocka_unit_test(the_first_three_tries_of_a_group_do_not_wait_behind_later_ones),
-        cmocka_unit_test(a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there),
+        cmocka_unit_test(
+            a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there),
         cmocka_unit_test(who_is_not_among_the_members_asks_nobody),
         cmocka_unit_test(a_lender_that_is_missing_has_a_third_of_the_time_to_answer),
         cmocka_unit_test(each_attempt_is_overdue_and_begun_on_its_own),
-        cmocka_unit_test(an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once),
+        cmocka_unit_test(
+            an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once),
         cmocka_unit_test(a_held_alert_is_logged_as_firing_and_is_no_news),
-        cmocka_unit_test(a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
+        cmocka_unit_test(
+            a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
         cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
         cmocka_unit_test(what_ends_with_its_configuration_says_nothing_of_an_outage),
-        cmocka_unit_test(a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight),
+        cmocka_unit_test(
+            a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

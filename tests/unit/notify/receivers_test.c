@@ -61,7 +61,8 @@ static void annotate(void)
     struct label name = { STR("alertname"), STR("Down") }, note = { STR("a"), buf_view(&text) };
     struct notification_alert *first = (struct notification_alert *)(uintptr_t)w.d.n->alerts;
     alert_release(first->alert);
-    first->alert = alert_new(NULL, &(struct alert_spec){ .labels = { &name, 1 }, .annotations = { &note, 1 } });
+    first->alert = alert_new(
+        NULL, &(struct alert_spec){ .labels = { &name, 1 }, .annotations = { &note, 1 } });
     buf_deinit(&text);
 }
 
@@ -106,8 +107,9 @@ static struct str between(struct str text, const char *before, char after)
 static void say_mail(struct smtp_job job)
 {
     struct err err = { 0 };
-    SAY("%.*s port %.*s as %.*s, TLS implicit %d, required %d, for [%.*s]", STR_ARG(job.host), STR_ARG(job.port),
-        STR_ARG(job.hello), job.implicit_tls, job.require_tls, STR_ARG(job.tls->server_name));
+    SAY("%.*s port %.*s as %.*s, TLS implicit %d, required %d, for [%.*s]", STR_ARG(job.host),
+        STR_ARG(job.port), STR_ARG(job.hello), job.implicit_tls, job.require_tls,
+        STR_ARG(job.tls->server_name));
     SAY("auth [%.*s] [%.*s], password [%.*s%.*s], secret [%.*s%.*s]", STR_ARG(job.auth_username),
         STR_ARG(job.auth_identity), STR_ARG(job.auth_password), STR_ARG(job.auth_password_error),
         STR_ARG(job.auth_secret), STR_ARG(job.auth_secret_error));
@@ -117,7 +119,8 @@ static void say_mail(struct smtp_job job)
     }
     for (size_t i = 0; i < job.to_count; i++)
         SAY("from %.*s to %.*s", STR_ARG(job.from), STR_ARG(job.to[i]));
-    struct str boundary = between(job.message, "boundary=", '\r'), drawn = between(job.message, "000000005.", '@');
+    struct str boundary = between(job.message, "boundary=", '\r'),
+               drawn = between(job.message, "000000005.", '@');
     assert_int_equal(boundary.n, 60);
     scenario_alias(STR("BOUNDARY"), boundary);
     if (drawn.n)
@@ -133,7 +136,8 @@ static void say_request(const struct send_request *q)
     const struct http_authorization *auth = q->http ? q->http->authorization : NULL;
     const char *whose = !q->http ? "no" : q->http == w.global.http_config ? "global" : "own";
     say_form(arena_printf(scenario_arena(), "%.*s %.*s", STR_ARG(q->method), STR_ARG(q->url)));
-    SAY("%s http_config%s, within %lld", whose, q->secret_url ? ", secret URL" : "", (long long)q->timeout_ms);
+    SAY("%s http_config%s, within %lld", whose, q->secret_url ? ", secret URL" : "",
+        (long long)q->timeout_ms);
     if (auth)
         SAY("authorized by %.*s [%.*s] [%.*s]", STR_ARG(auth->type), STR_ARG(auth->credentials),
             STR_ARG(auth->credentials_file));
@@ -150,7 +154,8 @@ static void say_request(const struct send_request *q)
 
 static void say_verdict(enum send_verdict verdict)
 {
-    static const char *const reasons[] = { "other", "client", "server", "canceled", "deadline", "auth", "rate" };
+    static const char *const reasons[] = { "other",    "client", "server", "canceled",
+                                           "deadline", "auth",   "rate" };
     if (verdict == SEND_REQUEST && w.d.next.smtp)
         say_mail(*w.d.next.smtp);
     else if (verdict == SEND_REQUEST)
@@ -158,29 +163,34 @@ static void say_verdict(enum send_verdict verdict)
     else if (verdict == SEND_DONE)
         scenario_say("done");
     else
-        scenario_say("%s, %s: %s", verdict == SEND_RETRY ? "retry" : "fail", reasons[w.d.why.reason], w.d.why.err.text);
+        scenario_say("%s, %s: %s", verdict == SEND_RETRY ? "retry" : "fail",
+                     reasons[w.d.why.reason], w.d.why.err.text);
     for (size_t i = 0; verdict == SEND_DONE && i < w.d.at.data_count; i++)
         scenario_say("keeps %.*s=%.*s", STR_ARG(w.d.at.data[i].key), STR_ARG(w.d.at.data[i].s));
 }
 
 /* ---- configuration ---- */
 
-static bool read_object(const struct bind_type *type, struct str text, void *object, struct err *err)
+static bool read_object(const struct bind_type *type, struct str text, void *object,
+                        struct err *err)
 {
     struct binding b = { .arena = &w.d.arena };
     struct yaml_doc *doc = &w.docs[w.docs_count++];
     assert_true(w.docs_count < DOCUMENTS_MAX);
-    return yaml_parse(doc, text.n ? text : scenario_more(), err) && bind_document(&b, type, doc->root, object, err);
+    return yaml_parse(doc, text.n ? text : scenario_more(), err) &&
+           bind_document(&b, type, doc->root, object, err);
 }
 
 static void set_global(struct str text)
 {
     struct err err = { 0 };
     w.global = (struct receiver_defaults){ 0 };
-    if (!read_object(&receiver_defaults_bind, text, &w.global, &err) || !receiver_defaults_check(&w.global, &err))
+    if (!read_object(&receiver_defaults_bind, text, &w.global, &err) ||
+        !receiver_defaults_check(&w.global, &err))
         scenario_say_err(&err);
     if (!w.global.http_config)
-        http_client_config_init(w.global.http_config = ARENA_NEW(&w.d.arena, struct http_client_config));
+        http_client_config_init(w.global.http_config =
+                                    ARENA_NEW(&w.d.arena, struct http_client_config));
 }
 
 static void global(void)
@@ -199,7 +209,8 @@ static bool load_receiver(void)
     const struct receiver_row *row = w.d.at.row = receiver_rows[kind];
     void *config = arena_alloc(&w.d.arena, row->bind.size);
     w.d.at.config = config;
-    bool ok = read_object(&row->bind, scenario_word(2), config, &err) && row->finish(config, &w.global, &w.d.arena, &err);
+    bool ok = read_object(&row->bind, scenario_word(2), config, &err) &&
+              row->finish(config, &w.global, &w.d.arena, &err);
     if (ok && row->use)
         row->use(config, &w.d.arena);
     ok = ok && (!row->load || row->load(config, &w.d.env, &w.d.arena, &err));
@@ -249,7 +260,8 @@ static void send_first(void)
 static void answer(void)
 {
     const char *type = scenario_has("json") ? "application/json" : "text/plain";
-    say_verdict(drive_answer_as(&w.d, (int)scenario_f64(scenario_word(1)), type, scenario_word(2).p));
+    say_verdict(
+        drive_answer_as(&w.d, (int)scenario_f64(scenario_word(1)), type, scenario_word(2).p));
 }
 
 static void broken(void)
@@ -264,7 +276,8 @@ static void begin(void)
     w.d.env.read_file = read_file;
     w.d.env.environment = environment;
     set_global(STR("{}"));
-    scenario_alias(STR("GROUP-ID"), STR("af94c9e8f6a3043625e36c6f472fe6be85ac23a9117184ee4cb7b4ad7401a47e"));
+    scenario_alias(STR("GROUP-ID"),
+                   STR("af94c9e8f6a3043625e36c6f472fe6be85ac23a9117184ee4cb7b4ad7401a47e"));
 }
 
 static void end(void)
@@ -277,13 +290,17 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "global", global }, { "load", load },          { "show", show },         { "send", send_first },
-        { "again", again },   { "answer", answer },      { "broken", broken },     { "file", put_pair },
-        { "env", put_pair },  { "wait", let_time_pass }, { "annotate", annotate }, { 0 },
+        { "global", global },      { "load", load },         { "show", show },
+        { "send", send_first },    { "again", again },       { "answer", answer },
+        { "broken", broken },      { "file", put_pair },     { "env", put_pair },
+        { "wait", let_time_pass }, { "annotate", annotate }, { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/notify/receivers/chat.scn", "tests/unit/notify/receivers/pager.scn",
-        "tests/unit/notify/receivers/jira.scn", "tests/unit/notify/receivers/email.scn", NULL,
+        "tests/unit/notify/receivers/chat.scn",
+        "tests/unit/notify/receivers/pager.scn",
+        "tests/unit/notify/receivers/jira.scn",
+        "tests/unit/notify/receivers/email.scn",
+        NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

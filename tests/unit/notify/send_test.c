@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/log.h"
 #include "unit/notify/receivers/drive.h"
@@ -24,7 +24,9 @@ static void texts_are_cut_at_characters(void **state)
         { "äöüß", 7, "äöüß", "äö…" },
         { "日本語", 8, "日本語", "日…" },
         { "a\xff\xff\xff\xff", 4, "a\uFFFD\uFFFD…", "a…" },
-        { "a\xff" "bcdefg", 7, "a\uFFFDbcde…", "a\uFFFD…" },
+        { "a\xff"
+          "bcdefg",
+          7, "a\uFFFDbcde…", "a\uFFFD…" },
     };
     struct drive d;
     (void)state;
@@ -74,17 +76,23 @@ static void statuses_have_verdicts_and_reasons(void **state)
         enum send_verdict verdict;
         enum send_reason reason;
     } rows[] = {
-        { 200, 0, SEND_DONE, SEND_REASON_OTHER },      { 299, 0, SEND_DONE, SEND_REASON_OTHER },
-        { 301, 0, SEND_FAIL, SEND_REASON_OTHER },      { 400, 0, SEND_FAIL, SEND_REASON_CLIENT },
-        { 401, 0, SEND_FAIL, SEND_REASON_AUTH },       { 403, 403, SEND_RETRY, SEND_REASON_AUTH },
-        { 429, 0, SEND_FAIL, SEND_REASON_RATE_LIMITED }, { 429, 429, SEND_RETRY, SEND_REASON_RATE_LIMITED },
-        { 500, 0, SEND_RETRY, SEND_REASON_SERVER },    { 599, 429, SEND_RETRY, SEND_REASON_SERVER },
+        { 200, 0, SEND_DONE, SEND_REASON_OTHER },
+        { 299, 0, SEND_DONE, SEND_REASON_OTHER },
+        { 301, 0, SEND_FAIL, SEND_REASON_OTHER },
+        { 400, 0, SEND_FAIL, SEND_REASON_CLIENT },
+        { 401, 0, SEND_FAIL, SEND_REASON_AUTH },
+        { 403, 403, SEND_RETRY, SEND_REASON_AUTH },
+        { 429, 0, SEND_FAIL, SEND_REASON_RATE_LIMITED },
+        { 429, 429, SEND_RETRY, SEND_REASON_RATE_LIMITED },
+        { 500, 0, SEND_RETRY, SEND_REASON_SERVER },
+        { 599, 429, SEND_RETRY, SEND_REASON_SERVER },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct send_response res = { .arrived = true, .status = rows[i].status };
         struct send_error why = { .reason = SEND_REASON_OTHER };
-        assert_int_equal(send_check_status(&res, rows[i].retry_code, STR("no"), &why), rows[i].verdict);
+        assert_int_equal(send_check_status(&res, rows[i].retry_code, STR("no"), &why),
+                         rows[i].verdict);
         assert_int_equal(why.reason, rows[i].reason);
         if (rows[i].verdict == SEND_DONE)
             continue;
@@ -165,7 +173,8 @@ static void payloads_are_rendered_and_decoded(void **state)
 {
     (void)state;
     check_tree("a: 1\nb: [x, 2.5, true, null]\n", "{\"a\":1,\"b\":[\"x\",2.5,true,null]}\n");
-    check_tree("l: '{{ len .Alerts }}'\nn: dropped\ns: '{{ .Status }}'\n", "{\"l\":2,\"s\":\"firing\"}\n");
+    check_tree("l: '{{ len .Alerts }}'\nn: dropped\ns: '{{ .Status }}'\n",
+               "{\"l\":2,\"s\":\"firing\"}\n");
     check_tree("o: '{{ toJson .GroupLabels }}'\n", "{\"o\":{\"alertname\":\"Down\"}}\n");
     check_tree("l: '[1, two]'\nt: '{{ \"true\" }}'\n", "{\"l\":[1,\"two\"],\"t\":true}\n");
     check_tree("'{{ .Status }}': x\n", "{\"firing\":\"x\"}\n");
@@ -174,9 +183,12 @@ static void payloads_are_rendered_and_decoded(void **state)
     check_tree("t: '{{ \"- {{ $value }}\" }}'\n", "{\"t\":\"- {{ $value }}\"}\n");
     check_tree("t: '[\"a\\/b\"]'\n", "{\"t\":\"[\\\"a\\\\/b\\\"]\"}\n"); /* JSON, but no YAML */
     check_tree("", "null\n");
-    check_tree("[18446744073709551615, -1, '', 2001-02-03, '{{ \"2001-02-03\" }}']", "[18446744073709551615,-1,null,\"2001-02-03\",\"2001-02-03\"]\n");
-    check_tree("b: 1\n'{{ \"a\" }}': 2\na: 3\n'{{ \"b\" }}': 4\n", "{\"a\":3,\"b\":4}\n"); /* sorted, and the later one wins */
-    check_tree("'{{ `{\"{{ 1 }}\": [\"{{ 2 }}\"]}` }}'", "{\"{{ 1 }}\":[\"{{ 2 }}\"]}\n");    /* not rendered again */
+    check_tree("[18446744073709551615, -1, '', 2001-02-03, '{{ \"2001-02-03\" }}']",
+               "[18446744073709551615,-1,null,\"2001-02-03\",\"2001-02-03\"]\n");
+    check_tree("b: 1\n'{{ \"a\" }}': 2\na: 3\n'{{ \"b\" }}': 4\n",
+               "{\"a\":3,\"b\":4}\n"); /* sorted, and the later one wins */
+    check_tree("'{{ `{\"{{ 1 }}\": [\"{{ 2 }}\"]}` }}'",
+               "{\"{{ 1 }}\":[\"{{ 2 }}\"]}\n"); /* not rendered again */
     check_tree("'a: {[b]: c}'", "\"a: {[b]: c}\"\n");
 }
 
@@ -193,8 +205,10 @@ static void the_first_template_that_fails_is_told(void **state)
     assert_str(send_text(&r, STR("x{{ .Nope }}")), "x");
     assert_str(send_text(&r, STR("later")), "");
     assert_int_equal(send_template_failed(&why, &r, "title: "), SEND_FAIL);
-    assert_string_equal(why.err.text, "title: template: :1:4: executing \"\" at <.Nope>: can't evaluate field Nope in type "
-                                      "*template.Data");
+    assert_string_equal(
+        why.err.text,
+        "title: template: :1:4: executing \"\" at <.Nope>: can't evaluate field Nope in type "
+        "*template.Data");
     drive_end(&d);
 }
 
@@ -205,13 +219,16 @@ static void a_text_that_a_group_makes_too_large_tells_of_its_first_alerts(void *
     (void)state;
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     send_render_init(&r, &d.at, 0);
-    struct str s = send_text(&r, STR("{{ range .Alerts }}{{ .Labels.instance }}{{ range 16 }}{{ printf \"%1000000d\" 0 }}{{ end }}{{ end }}"));
+    struct str s = send_text(&r, STR("{{ range .Alerts }}{{ .Labels.instance }}{{ range 16 }}{{ "
+                                     "printf \"%1000000d\" 0 }}{{ end }}{{ end }}"));
     assert_int_equal(s.n, 16000001);
     assert_int_equal(s.p[0], 'a');
-    assert_int_equal(send_text(&r, STR("{{ printf \"%777215d\" 0 }}")).n, 777215); /* all that was left */
+    assert_int_equal(send_text(&r, STR("{{ printf \"%777215d\" 0 }}")).n,
+                     777215); /* all that was left */
     assert_str(send_text(&r, STR("{{ len .Alerts }} {{ .Status }}")), "2 firing");
     assert_false(r.failed);
-    assert_str(send_text(&r, STR("{{ printf \"%1000000d\" 0 | len }}")), "1000000"); /* only what is written counts */
+    assert_str(send_text(&r, STR("{{ printf \"%1000000d\" 0 | len }}")),
+               "1000000"); /* only what is written counts */
     send_text(&r, STR("{{ printf \"%1000000d\" 0 }}"));
     assert_true(r.failed);
     drive_end(&d);
@@ -240,7 +257,8 @@ static void what_fires_behind_a_storm_of_resolved_alerts_is_told(void **state)
 {
     struct drive d;
     struct send_render r;
-    const struct render_alert *storm[21], resolved = { .status = STR("resolved") }, firing = { .status = STR("firing") };
+    const struct render_alert *storm[21], resolved = { .status = STR("resolved") },
+                                          firing = { .status = STR("firing") };
     (void)state;
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     send_render_init(&r, &d.at, 0);
@@ -249,7 +267,8 @@ static void what_fires_behind_a_storm_of_resolved_alerts_is_told(void **state)
     r.data.alerts = storm;
     r.data.alerts_count = ARRAY_LEN(storm);
     r.bytes_left = 1000;
-    struct str s = send_text(&r, STR("{{ len .Alerts.Firing }} {{ len .Alerts.Resolved }}{{ range .Alerts }}{{ printf \"%100s\" \"\" }}{{ end }}"));
+    struct str s = send_text(&r, STR("{{ len .Alerts.Firing }} {{ len .Alerts.Resolved }}{{ range "
+                                     ".Alerts }}{{ printf \"%100s\" \"\" }}{{ end }}"));
     assert_str(str_trim(s), "1 6");
     drive_end(&d);
 }
@@ -262,7 +281,8 @@ static void route_labels_are_not_rendered_twice(void **state)
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     d.at.route_labels = (struct labels){ &(struct label){ STR("l"), STR("{{ 1 }}") }, 1 };
     send_render_init(&r, &d.at, 0);
-    assert_str(send_text(&r, STR("{{ .RouteLabels.l }} {{ routeLabels \"l\" }}")), "{{ 1 }} {{ 1 }}");
+    assert_str(send_text(&r, STR("{{ .RouteLabels.l }} {{ routeLabels \"l\" }}")),
+               "{{ 1 }} {{ 1 }}");
     assert_str(send_text(&r, STR("a")), "a");
     assert_int_equal(r.bytes_left, SEND_TEXT_BYTES_MAX - 16);
     drive_end(&d);
@@ -275,8 +295,10 @@ static void what_a_service_says_is_cut_in_errors(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     buf_fill(&text, 'x', 500);
-    assert_int_equal(send_unreadable_json(&d.why, buf_view(&text), &(struct err){ .text = "why" }), SEND_RETRY);
-    assert_int_equal(strlen(d.why.err.text), strlen("could not unmarshal JSON response \"\": why") + 400);
+    assert_int_equal(send_unreadable_json(&d.why, buf_view(&text), &(struct err){ .text = "why" }),
+                     SEND_RETRY);
+    assert_int_equal(strlen(d.why.err.text),
+                     strlen("could not unmarshal JSON response \"\": why") + 400);
     for (size_t n = 254; n <= 255; n++) {
         err_set(&d.why.err, ERR_IO, "why");
         send_keep_channel(&d.at, str_sub(buf_view(&text), 0, n));
@@ -306,7 +328,8 @@ static void a_token_that_is_put_again_is_the_newest(void **state)
 
 static void a_payload_fails_with_its_first_key_or_value_that_does(void **state)
 {
-    static const char broken[] = "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
+    static const char broken[] =
+        "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
     (void)state;
     check_tree("'{{ .X }}': 1", broken);
     check_tree("a: [1, '{{ .X }}']", broken);
@@ -334,7 +357,8 @@ static void a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least
     close(fds[1]);
     assert_true(read(fds[0], line, sizeof line - 1) > 0);
     close(fds[0]);
-    assert_non_null(strstr(line, "msg=\"A template was given only the first alerts of a group\" receiver=team given=1 num_alerts=2"));
+    assert_non_null(strstr(line, "msg=\"A template was given only the first alerts of a group\" "
+                                 "receiver=team given=1 num_alerts=2"));
     assert_string_equal(strchr(line, '\n'), "\n");
     drive_end(&d);
 }

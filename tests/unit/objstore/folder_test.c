@@ -81,7 +81,8 @@ static void a_prefix_is_not_seen(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b")), *all = bucket_in_folder(memfs_fs(disk), STR("b"));
+    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b")),
+                  *all = bucket_in_folder(memfs_fs(disk), STR("b"));
     buf_c(&b->prefix, "tenant/one/");
     put(b, STR("X/meta.json"), STR("{}"));
     put(all, STR("Y"), STR("other"));
@@ -127,11 +128,12 @@ static void change(void)
 {
     const struct str verb = scenario_word(0), name = scenario_word(1), other = scenario_word(2);
     struct err err;
-    say_failure(str_eq(verb, STR("put"))        ? bucket_put(in_folder, name, other, &err)
-                : str_eq(verb, STR("upload"))   ? bucket_put_file(in_folder, name, site.fs, other, &err)
-                : str_eq(verb, STR("download")) ? bucket_get_file(in_folder, name, site.fs, other, &err)
-                                                : bucket_remove(in_folder, name, &err),
-                &err);
+    say_failure(
+        str_eq(verb, STR("put"))        ? bucket_put(in_folder, name, other, &err)
+        : str_eq(verb, STR("upload"))   ? bucket_put_file(in_folder, name, site.fs, other, &err)
+        : str_eq(verb, STR("download")) ? bucket_get_file(in_folder, name, site.fs, other, &err)
+                                        : bucket_remove(in_folder, name, &err),
+        &err);
 }
 
 /* get NAME [--at=N] [--bytes=N]: how many bytes, and the last ten */
@@ -165,7 +167,9 @@ static void head(void)
 static void list(void)
 {
     struct err err;
-    say_failure(bucket_list(in_folder, scenario_word(1), scenario_has("recursive"), say_object, NULL, &err), &err);
+    say_failure(
+        bucket_list(in_folder, scenario_word(1), scenario_has("recursive"), say_object, NULL, &err),
+        &err);
 }
 
 static void stop(void)
@@ -187,8 +191,11 @@ static void end(void)
 }
 
 static const struct scenario_verb verbs[] = {
-    { "folder", folder }, { "put", change }, { "upload", change }, { "download", change }, { "delete", change },
-    { "get", get },       { "head", head },  { "list", list },     SPY_BUCKET_VERBS,       { 0 },
+    { "folder", folder }, { "put", change },
+    { "upload", change }, { "download", change },
+    { "delete", change }, { "get", get },
+    { "head", head },     { "list", list },
+    SPY_BUCKET_VERBS,     { 0 },
 };
 
 int main(void)

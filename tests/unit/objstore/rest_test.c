@@ -56,9 +56,9 @@ static void gcs(void)
     struct gcs_config c = { 0 };
     read_config(&gcs_config_bind, &c);
     w.s3 = gcs_as_s3(&c, scenario_option("emulator"));
-    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms", STR_ARG(w.s3.region),
-                 (unsigned long long)w.s3.part_size, (long long)w.s3.max_retries,
-                 (long long)w.s3.http_config.idle_conn_timeout_ms);
+    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
+                 STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
+                 (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
 }
 
 static void azure(void)
@@ -67,8 +67,8 @@ static void azure(void)
     struct err err;
     read_config(&azure_config_bind, &c);
     if (said(azure_place_of(scenario_arena(), &c, &w.azure, &err), &err))
-        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p, STR_ARG(w.azure.account),
-                     w.azure.key.p, STR_ARG(w.azure.sas));
+        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
+                     STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
 }
 
 /* ---- what it is asked ---- */
@@ -76,10 +76,12 @@ static void azure(void)
 /* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
 static void ask(void)
 {
-    static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"), STR_INIT("part"),
-                                        STR_INIT("removes") };
-    static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"), .secret_key = STR_INIT("SK") };
-    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds), scenario_word(1)),
+    static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"),
+                                        STR_INIT("part"), STR_INIT("removes") };
+    static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
+                                                   .secret_key = STR_INIT("SK") };
+    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
+                                                              scenario_word(1)),
                                     scenario_word(2).p,
                                     scenario_word(3),
                                     scenario_option("query"),
@@ -87,8 +89,8 @@ static void ask(void)
                                     scenario_option("body"),
                                     scenario_option("md5"),
                                     scenario_option("sha256") };
-    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"), scenario_has("signed") ? &keys : NULL,
-                                    NOW };
+    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"),
+                                    scenario_has("signed") ? &keys : NULL, NOW };
     struct rest_request q;
     struct err err;
     if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err)
@@ -104,20 +106,23 @@ static void ask(void)
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
-    scenario_say("%s",
-                 (w.is_azure
-                      ? azure_list_query(scenario_arena(), scenario_word(1), recursive, scenario_option("after"))
-                      : s3_list_query(scenario_arena(), &w.s3, scenario_word(1), recursive, scenario_option("after")))
-                     .p);
+    scenario_say("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1), recursive,
+                                                      scenario_option("after"))
+                                   : s3_list_query(scenario_arena(), &w.s3, scenario_word(1),
+                                                   recursive, scenario_option("after")))
+                           .p);
 }
 
 /* Of an upload in two. */
 static void parts(void)
 {
     if (w.is_azure)
-        scenario_say("%s\n%s", azure_part_query(scenario_arena(), 1).p, azure_join_body(scenario_arena(), 2).p);
+        scenario_say("%s\n%s", azure_part_query(scenario_arena(), 1).p,
+                     azure_join_body(scenario_arena(), 2).p);
     else
-        scenario_say("%s", s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
+        scenario_say(
+            "%s",
+            s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
 }
 
 /* How many of too many are kept. */
@@ -146,8 +151,8 @@ static void page(void)
     struct str after = STR("untouched");
     struct err err;
     if (said(w.is_azure ? azure_list_page(scenario_arena(), input(), say_object, NULL, &after, &err)
-                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(), say_object, NULL,
-                                       &after, &err),
+                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(),
+                                       say_object, NULL, &after, &err),
              &err))
         scenario_say("next: %.*s.", STR_ARG(after));
 }
@@ -162,7 +167,8 @@ static void region(void)
 static void refused(void)
 {
     struct err err;
-    assert_false(said(rest_refused(scenario_arena(), (int)scenario_number("status", 0), input(), &err), &err));
+    assert_false(said(
+        rest_refused(scenario_arena(), (int)scenario_number("status", 0), input(), &err), &err));
 }
 
 /* ---- objstore.yml ---- */
@@ -170,8 +176,9 @@ static void refused(void)
 /* What begins with "no" is not set. */
 static struct str environment(const char *name)
 {
-    return str_starts(str_c(name), STR("no")) ? (struct str){ 0 }
-                                              : arena_printf(scenario_arena(), "v%zu", strlen(name));
+    return str_starts(str_c(name), STR("no"))
+               ? (struct str){ 0 }
+               : arena_printf(scenario_arena(), "v%zu", strlen(name));
 }
 
 /* expand TEXT, or --name=N: a variable of so many characters. Nothing is behind the text, not even a NUL. */
@@ -222,8 +229,9 @@ int main(void)
         { "open", open_store },
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/objstore/rest.scn", "tests/unit/objstore/s3.scn",
-                                         "tests/unit/objstore/azure.scn", "tests/unit/objstore/objstore_config.scn",
-                                         NULL };
+    static const char *const paths[] = { "tests/unit/objstore/rest.scn",
+                                         "tests/unit/objstore/s3.scn",
+                                         "tests/unit/objstore/azure.scn",
+                                         "tests/unit/objstore/objstore_config.scn", NULL };
     return scenario_main(&(struct scenario_world){ spy_bucket_begin, end, verbs }, paths);
 }

@@ -34,10 +34,13 @@ static void people_are_served_in_order_and_hold_up_no_rule(void **state)
     struct queries *pool;
     struct err err = { 0 };
     struct job jobs[4];
-    assert_true(queries_start(&(struct queries_options){ .concurrency = 1, .rule_threads = 1 }, &pool, &err));
+    assert_true(queries_start(&(struct queries_options){ .concurrency = 1, .rule_threads = 1 },
+                              &pool, &err));
     held = true;
     for (size_t i = 0; i < 4; i++) {
-        jobs[i] = (struct job){ .base = { .run = run, .stop = &jobs[i].stop, .timeout_ms = 60000, .is_rule = i == 3 } };
+        jobs[i] = (struct job){
+            .base = { .run = run, .stop = &jobs[i].stop, .timeout_ms = 60000, .is_rule = i == 3 }
+        };
         queries_submit(pool, &jobs[i].base);
     }
     while (ran < 1)
@@ -52,6 +55,7 @@ static void people_are_served_in_order_and_hold_up_no_rule(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(people_are_served_in_order_and_hold_up_no_rule) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        people_are_served_in_order_and_hold_up_no_rule) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -68,7 +68,8 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
     struct part *p = arg;
     for (size_t i = 0; i < PARTS; i++) /* nothing is in force before all have prepared */
-        assert_int_equal(p->w->parts[i].prepared - p->w->parts[i].dropped, p->prepared - p->dropped);
+        assert_int_equal(p->w->parts[i].prepared - p->w->parts[i].dropped,
+                         p->prepared - p->dropped);
     p->in_force = *(int *)prepared;
     mem_free(prepared);
     p->commit = rc;
@@ -98,13 +99,17 @@ static void start(struct world *w)
     struct err err = { 0 };
     struct config *c = NULL;
     *w = (struct world){ .loop = loop_new("main"), .refuses = PARTS, .version = 1 };
-    const struct reload_options options = { .loop = w->loop, .load = load, .arg = w, .path = STR("x.yml") };
+    const struct reload_options options = {
+        .loop = w->loop, .load = load, .arg = w, .path = STR("x.yml")
+    };
     w->reload = reload_new(&options);
     for (size_t i = 0; i < PARTS; i++) {
         w->parts[i].w = w;
         w->parts[i].index = i;
         w->parts[i].late = i % 2 == 1;
-        const struct reload_participant p = { .arg = &w->parts[i], .prepare = prepare, .commit = commit, .drop = drop, .ended = ended };
+        const struct reload_participant p = {
+            .arg = &w->parts[i], .prepare = prepare, .commit = commit, .drop = drop, .ended = ended
+        };
         reload_add(w->reload, &p);
     }
     assert_true(load(w, &c, &err));
@@ -140,7 +145,8 @@ static void whoever_refuses_nothing_changes(void **state)
         assert_non_null(strstr(w.answer.text, "refuses"));
         for (size_t i = 0; i < PARTS; i++) {
             assert_int_equal(w.parts[i].in_force, 1);
-            assert_int_equal(w.parts[i].prepared - w.parts[i].dropped, 1); /* the first one was committed */
+            assert_int_equal(w.parts[i].prepared - w.parts[i].dropped,
+                             1); /* the first one was committed */
             assert_int_equal(w.parts[i].ended_bad, w.refuses + 1);
         }
         const struct config *after = reload_config(w.reload);

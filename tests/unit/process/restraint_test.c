@@ -17,9 +17,10 @@ static void queries_go_first_and_come_back_last(void **state)
         uint64_t used;
         enum shed_level then;
     } story[] = {
-        { 0, 0, SHED_NOTHING },       { 9000, 799, SHED_NOTHING },  { 9100, 800, SHED_QUERIES },  { 9200, 899, SHED_QUERIES },
-        { 9300, 900, SHED_SERIES },   { 9400, 5000, SHED_SERIES },  { 20000, 850, SHED_SERIES },  { 24999, 849, SHED_SERIES },
-        { 25000, 849, SHED_QUERIES }, { 29999, 0, SHED_QUERIES },   { 30000, 750, SHED_QUERIES }, { 34999, 0, SHED_QUERIES },
+        { 0, 0, SHED_NOTHING },       { 9000, 799, SHED_NOTHING },   { 9100, 800, SHED_QUERIES },
+        { 9200, 899, SHED_QUERIES },  { 9300, 900, SHED_SERIES },    { 9400, 5000, SHED_SERIES },
+        { 20000, 850, SHED_SERIES },  { 24999, 849, SHED_SERIES },   { 25000, 849, SHED_QUERIES },
+        { 29999, 0, SHED_QUERIES },   { 30000, 750, SHED_QUERIES },  { 34999, 0, SHED_QUERIES },
         { 35000, 749, SHED_NOTHING }, { 35100, 5000, SHED_QUERIES }, { 35200, 5000, SHED_SERIES },
     };
     struct shedding s = { .limit_bytes = 1000 };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "promql/active_log.h"
@@ -24,7 +24,8 @@ static void what_was_running_is_told_at_the_next_start(void **state)
     assert_true(fs_mkdir_all(fs, STR("d"), &err));
     assert_true(active_log_open(fs, STR("d"), 2, take, &seen, &l, &err));
     assert_int_equal(seen.n, 0);
-    size_t a = active_log_begin(l, STR("up"), 5000), b = active_log_begin(l, STR("rate(x[\"5m\"])"), 6000);
+    size_t a = active_log_begin(l, STR("up"), 5000),
+           b = active_log_begin(l, STR("rate(x[\"5m\"])"), 6000);
     assert_int_equal(active_log_begin(l, STR("third"), 7000), SIZE_MAX);
     assert_int_not_equal(a, b);
     active_log_end(l, a);
@@ -39,7 +40,9 @@ static void what_was_running_is_told_at_the_next_start(void **state)
 static void a_slot_has_a_thousand_bytes_and_a_long_query_is_halved_until_it_fits(void **state)
 {
     enum { AROUND = sizeof "{\"query\":\"\",\"timestamp_sec\":1000}," - 1 };
-    static const size_t rows[][2] = { { 999 - AROUND, 999 - AROUND }, { 1000 - AROUND, (1000 - AROUND) / 2 }, { 5000, 500 } };
+    static const size_t rows[][2] = { { 999 - AROUND, 999 - AROUND },
+                                      { 1000 - AROUND, (1000 - AROUND) / 2 },
+                                      { 5000, 500 } };
     struct memfs *m = memfs_new();
     struct active_log *l;
     struct err err = { 0 };
@@ -55,12 +58,14 @@ static void a_slot_has_a_thousand_bytes_and_a_long_query_is_halved_until_it_fits
         buf_fill(&want, '\0', 1000 - AROUND - rows[i][1]);
     }
     for (int round = 0; round < 2; round++) {
-        assert_int_equal(active_log_begin(l, str_of(query.p, rows[0][0]), 1000999), ARRAY_LEN(rows));
+        assert_int_equal(active_log_begin(l, str_of(query.p, rows[0][0]), 1000999),
+                         ARRAY_LEN(rows));
         active_log_end(l, ARRAY_LEN(rows));
     }
     active_log_end(l, SIZE_MAX);
     buf_fill(&want, '\0', 1000);
-    assert_true(memfs_get(m, STR("d/queries.active"), &got) && str_eq(buf_view(&got), buf_view(&want)));
+    assert_true(memfs_get(m, STR("d/queries.active"), &got) &&
+                str_eq(buf_view(&got), buf_view(&want)));
     active_log_close(l);
     buf_deinit(&query);
     buf_deinit(&want);

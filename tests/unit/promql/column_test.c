@@ -21,7 +21,9 @@ static struct eval begin(size_t memory_max, struct promql_budget *budget)
 
 static void a_key_has_an_end_behind_each_name_and_value(void **state)
 {
-    const struct label v[] = { { STR("__name__"), STR("x") }, { STR("ab"), STR("cde") }, { STR("f"), STR("g") } };
+    const struct label v[] = { { STR("__name__"), STR("x") },
+                               { STR("ab"), STR("cde") },
+                               { STR("f"), STR("g") } };
     const struct labels ls = { v, ARRAY_LEN(v) };
     const struct str_list names = { &v[2].name, 1 };
     struct eval ev = begin(SIZE_MAX, NULL);
@@ -50,8 +52,9 @@ static struct labels subset(const struct label *all, size_t count, unsigned bits
 
 static void any_label_is_set_or_dropped_in_any_set(void **state)
 {
-    const struct label all[] = { { STR("A"), STR("1") },        { STR("__name__"), STR("2") }, { STR("__other__"), STR("3") },
-                                 { STR("__type__"), STR("4") }, { STR("__unit__"), STR("5") }, { STR("a"), STR("6") } };
+    const struct label all[] = { { STR("A"), STR("1") },         { STR("__name__"), STR("2") },
+                                 { STR("__other__"), STR("3") }, { STR("__type__"), STR("4") },
+                                 { STR("__unit__"), STR("5") },  { STR("a"), STR("6") } };
     const unsigned of_the_name = 2 | 8 | 16;
     const size_t n = ARRAY_LEN(all);
     struct eval ev = begin(SIZE_MAX, NULL);
@@ -61,8 +64,10 @@ static void any_label_is_set_or_dropped_in_any_set(void **state)
         assert_true(labels_eq(labels_without_name(&ev, ls), subset(all, n, bits & ~of_the_name)));
         assert_true(str_eq(metric_name(ls), bits & 2 ? STR("2") : STR_EMPTY));
         for (size_t i = 0; i < n; i++) {
-            assert_true(labels_eq(labels_set(&ev, ls, all[i].name, all[i].value), subset(all, n, bits | 1u << i)));
-            assert_true(labels_eq(labels_drop(&ev, ls, all[i].name), subset(all, n, bits & ~(1u << i))));
+            assert_true(labels_eq(labels_set(&ev, ls, all[i].name, all[i].value),
+                                  subset(all, n, bits | 1u << i)));
+            assert_true(
+                labels_eq(labels_drop(&ev, ls, all[i].name), subset(all, n, bits & ~(1u << i))));
         }
     }
     arena_deinit(&arena);
@@ -123,7 +128,9 @@ static void a_small_query_is_booked_whatever_others_hold(void **state)
     (void)state;
     for (size_t over = 0; over < 2; over++) {
         struct promql_budget b = { .max_bytes = 1, .used_bytes = 1 };
-        assert_int_equal(promql_budget_book(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err), !over);
+        assert_int_equal(
+            promql_budget_book(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err),
+            !over);
     }
 }
 

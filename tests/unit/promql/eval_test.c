@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "promql/eval_int.h"
@@ -67,8 +67,10 @@ static void fill_stands_in_for_the_missing(void **state)
 static void info_joins_by_identity(void **state)
 {
     (void)state;
-    script("load 5m\n  m{instance=\"a\",job=\"1\"} 0 1 2\n  target_info{instance=\"a\",job=\"1\",data=\"info\"} 1 1 1\n\n"
-           "eval range from 0m to 10m step 5m info(m)\n  m{instance=\"a\",job=\"1\",data=\"info\"} 0 1 2\n\n"
+    script("load 5m\n  m{instance=\"a\",job=\"1\"} 0 1 2\n  "
+           "target_info{instance=\"a\",job=\"1\",data=\"info\"} 1 1 1\n\n"
+           "eval range from 0m to 10m step 5m info(m)\n  m{instance=\"a\",job=\"1\",data=\"info\"} "
+           "0 1 2\n\n"
            "eval instant at 5m info(m, {nothing=\"x\"})\n");
 }
 static void duration_expressions_are_seconds(void **state)
@@ -98,7 +100,8 @@ static void a_warning_is_expected_with_or_without_its_place(void **state)
     (void)state;
     script("eval instant at 0 quantile(2, vector(1))\n"
            "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2\n"
-           "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2 (1:10)\n  {} +Inf\n");
+           "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2 "
+           "(1:10)\n  {} +Inf\n");
 }
 static void wrong_expectations_are_found(void **state)
 {
@@ -106,7 +109,8 @@ static void wrong_expectations_are_found(void **state)
     struct buf report = { 0 };
     struct testscript_counts counts = { 0 };
     struct err err = { 0 };
-    assert_true(testscript_run(STR("load 5m\n  a 1\n\neval instant at 0 a\n  a 2\n\neval instant at 0 a\n  expect warn\n  a 1\n"),
+    assert_true(testscript_run(STR("load 5m\n  a 1\n\neval instant at 0 a\n  a 2\n\neval instant "
+                                   "at 0 a\n  expect warn\n  a 1\n"),
                                &report, &counts, &err));
     assert_int_equal(counts.failed, 2);
     buf_deinit(&report);
@@ -123,7 +127,8 @@ static struct storage *filled(size_t series, size_t samples)
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_appender(st, NULL, &ap, &err));
     for (size_t s = 0; s < series; s++) {
-        struct label v[2] = { { STR("__name__"), STR("x") }, { STR("i"), arena_printf(&a, "%zu", s) } };
+        struct label v[2] = { { STR("__name__"), STR("x") },
+                              { STR("i"), arena_printf(&a, "%zu", s) } };
         struct labels ls = { v, 2 };
         series_ref ref = 0;
         for (size_t i = 0; i < samples; i++)
@@ -133,14 +138,20 @@ static struct storage *filled(size_t series, size_t samples)
     arena_deinit(&a);
     return st;
 }
-static enum err_code run_code(struct storage *st, const char *text, size_t samples_max, size_t memory_max, int stop_value)
+static enum err_code run_code(struct storage *st, const char *text, size_t samples_max,
+                              size_t memory_max, int stop_value)
 {
     struct err err = { 0 };
     _Atomic int stop = stop_value;
     struct promql_expr *e = promql_parse(str_c(text), 0, &err);
     assert_non_null(e);
-    const struct promql_run run = { .storage = st, .end_ms = 99000, .step_ms = 1000, .is_range = true, .samples_max = samples_max,
-                                    .memory_max_bytes = memory_max, .stop = &stop };
+    const struct promql_run run = { .storage = st,
+                                    .end_ms = 99000,
+                                    .step_ms = 1000,
+                                    .is_range = true,
+                                    .samples_max = samples_max,
+                                    .memory_max_bytes = memory_max,
+                                    .stop = &stop };
     struct promql_result *r;
     bool ok = promql_run(e, &run, &r, &err);
     if (ok)
@@ -162,13 +173,16 @@ static void limits_end_queries(void **state)
 }
 
 #define TWICE(x) "label_join(" x ",\"i\",\"\",\"i\",\"i\",\"i\",\"i\")"
-#define GROWING TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE("x"))))))))))
+#define GROWING  TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE("x"))))))))))
 
-static enum err_code run_within(struct storage *st, const char *text, struct promql_budget *b, const _Atomic int *stop)
+static enum err_code run_within(struct storage *st, const char *text, struct promql_budget *b,
+                                const _Atomic int *stop)
 {
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(str_c(text), 0, &err);
-    const struct promql_run run = { .storage = st, .end_ms = 99000, .start_ms = 99000, .budget = b, .stop = stop };
+    const struct promql_run run = {
+        .storage = st, .end_ms = 99000, .start_ms = 99000, .budget = b, .stop = stop
+    };
     struct promql_result *r;
     bool ok = promql_run(e, &run, &r, &err);
     if (ok)
@@ -237,7 +251,9 @@ static struct storage *rough(struct rng *rng)
             if (s == 3 && rng_below(rng, 4) == 0)
                 continue;
             value = rng_below(rng, 20) == 0 ? 0 : value + (double)rng_below(rng, 10);
-            double shown = s == 2 && rng_below(rng, 5) == 0 ? (rng_below(rng, 2) ? (double)NAN : -(double)INFINITY) : value;
+            double shown = s == 2 && rng_below(rng, 5) == 0
+                               ? (rng_below(rng, 2) ? (double)NAN : -(double)INFINITY)
+                               : value;
             int64_t t = (int64_t)i * 1000 + (s == 3 ? (int64_t)rng_below(rng, 300) : 7);
             assert_int_equal(append_sample(ap, &ref, &ls, t, shown), APPEND_OK);
         }
@@ -245,11 +261,14 @@ static struct storage *rough(struct rng *rng)
     assert_true(append_commit(ap, &err));
     return st;
 }
-static struct promql_result *run_over(struct storage *st, const struct promql_expr *e, int64_t start, int64_t end, int64_t step)
+static struct promql_result *run_over(struct storage *st, const struct promql_expr *e,
+                                      int64_t start, int64_t end, int64_t step)
 {
     struct err err = { 0 };
     struct promql_result *r;
-    const struct promql_run run = { .storage = st, .start_ms = start, .end_ms = end, .step_ms = step, .is_range = true };
+    const struct promql_run run = {
+        .storage = st, .start_ms = start, .end_ms = end, .step_ms = step, .is_range = true
+    };
     assert_true(promql_run(e, &run, &r, &err));
     return r;
 }
@@ -268,11 +287,25 @@ static void each_step_of_a_range_is_what_it_is_alone(void **state)
 {
     (void)state;
     static const char *const queries[] = {
-        "rate(x_total[7s])", "increase(x_total[30s])", "delta(x_total[5s])", "max_over_time(x_total[9s])",
-        "min_over_time(x_total[40s])", "count_over_time(x_total[3s])", "last_over_time(x_total[3s])", "sum_over_time(x_total[8s])",
-        "rate(x_total[10s] @ 100)", "increase(x_total[20s] offset 30s)", "sum(x_total)", "quantile(0.3, x_total)",
-        "quantile_over_time(0.7, x_total[20s])", "max(rate(x_total[9s]))", "avg by (i) (x_total)", "resets(x_total[50s])",
-        "max_over_time(rate(x_total[5s])[20s:3s])", "irate(x_total[9s])", "idelta(x_total[9s])",
+        "rate(x_total[7s])",
+        "increase(x_total[30s])",
+        "delta(x_total[5s])",
+        "max_over_time(x_total[9s])",
+        "min_over_time(x_total[40s])",
+        "count_over_time(x_total[3s])",
+        "last_over_time(x_total[3s])",
+        "sum_over_time(x_total[8s])",
+        "rate(x_total[10s] @ 100)",
+        "increase(x_total[20s] offset 30s)",
+        "sum(x_total)",
+        "quantile(0.3, x_total)",
+        "quantile_over_time(0.7, x_total[20s])",
+        "max(rate(x_total[9s]))",
+        "avg by (i) (x_total)",
+        "resets(x_total[50s])",
+        "max_over_time(rate(x_total[5s])[20s:3s])",
+        "irate(x_total[9s])",
+        "idelta(x_total[9s])",
     };
     struct rng rng;
     rng_seed(&rng, 5);
@@ -323,8 +356,10 @@ static void quantiles_need_no_order(void **state)
         double v[40], sorted[40];
         size_t n = 1 + rng_below(&rng, ARRAY_LEN(v)), kinds = 1 + rng_below(&rng, 50);
         for (size_t i = 0; i < n; i++)
-            v[i] = sorted[i] = rng_below(&rng, 10) == 0 ? (double)NAN : (double)rng_below(&rng, kinds);
-        double q = (double)rng_below(&rng, 101) / 100, want = sorted_quantile(q, sorted, n), got = math_quantile(q, v, n);
+            v[i] = sorted[i] =
+                rng_below(&rng, 10) == 0 ? (double)NAN : (double)rng_below(&rng, kinds);
+        double q = (double)rng_below(&rng, 101) / 100, want = sorted_quantile(q, sorted, n),
+               got = math_quantile(q, v, n);
         assert_true(want == got || (isnan(want) && isnan(got)));
     }
 }
@@ -353,26 +388,32 @@ static void falls_and_nans_are_found_wherever_they_are(void **state)
 static void anchored_and_smoothed_ranges_see_resets(void **state)
 {
     (void)state;
-    script("load 1m\n  c 10 20 5 15 40 4\n"
-           "  h {{count:4 sum:8 buckets:[4]}} {{count:12 sum:16 buckets:[12]}} {{count:2 sum:4 buckets:[2]}}"
-           " {{count:10 sum:12 buckets:[10]}} {{count:20 sum:40 buckets:[20]}} {{count:4 sum:4 buckets:[4]}}\n\n"
-           "eval instant at 3m30s increase(c[3m] smoothed)\n  {} 32.5\n\n"
-           "eval instant at 4m30s increase(c[3m] smoothed)\n  {} 39.5\n\n"
-           "eval instant at 3m increase(c[2m] smoothed)\n  {} 15\n\n"
-           "eval instant at 3m30s delta(c[3m] smoothed)\n  {} 12.5\n\n"
-           "eval instant at 5m rate(c[200s] anchored)\n  {} 0.22\n\n"
-           "eval instant at 3m30s resets(c[2m] anchored)\n  {} 1\n\n"
-           "eval instant at 3m30s changes(c[2m] anchored)\n  {} 2\n\n"
-           "eval instant at 7m changes(c[1m] anchored)\n\n"
-           "eval instant at 3m30s c[2m] smoothed\n  expect range vector from 90s to 210s step 30s\n  c 12.5 5 _ 15 27.5\n\n"
-           "eval instant at 3m30s c[2m] anchored\n  expect range vector from 90s to 210s step 30s\n  c 20 5 _ 15 15\n\n"
-           "eval instant at 3m30s increase(h[3m] smoothed)\n  {} {{count:19 sum:30 buckets:[19]}}\n\n"
-           "eval instant at 4m30s increase(h[3m] smoothed)\n  {} {{count:21 sum:40 buckets:[21]}}\n\n"
-           "eval instant at 5m rate(h[256s] anchored)\n  {} {{count:0.125 sum:0.203125 buckets:[0.125]}}\n\n"
-           "eval instant at 3m30s resets(h[2m] anchored)\n  {} 1\n\n"
-           "eval instant at 30s h smoothed\n  h {{count:8 sum:12 buckets:[8]}}\n\n"
-           "eval instant at 90s h smoothed\n  h {{count:1 sum:2 buckets:[1]}}\n\n"
-           "eval instant at 6m h smoothed\n  h {{count:4 sum:4 buckets:[4]}}\n\n");
+    script(
+        "load 1m\n  c 10 20 5 15 40 4\n"
+        "  h {{count:4 sum:8 buckets:[4]}} {{count:12 sum:16 buckets:[12]}} {{count:2 sum:4 "
+        "buckets:[2]}}"
+        " {{count:10 sum:12 buckets:[10]}} {{count:20 sum:40 buckets:[20]}} {{count:4 sum:4 "
+        "buckets:[4]}}\n\n"
+        "eval instant at 3m30s increase(c[3m] smoothed)\n  {} 32.5\n\n"
+        "eval instant at 4m30s increase(c[3m] smoothed)\n  {} 39.5\n\n"
+        "eval instant at 3m increase(c[2m] smoothed)\n  {} 15\n\n"
+        "eval instant at 3m30s delta(c[3m] smoothed)\n  {} 12.5\n\n"
+        "eval instant at 5m rate(c[200s] anchored)\n  {} 0.22\n\n"
+        "eval instant at 3m30s resets(c[2m] anchored)\n  {} 1\n\n"
+        "eval instant at 3m30s changes(c[2m] anchored)\n  {} 2\n\n"
+        "eval instant at 7m changes(c[1m] anchored)\n\n"
+        "eval instant at 3m30s c[2m] smoothed\n  expect range vector from 90s to 210s step 30s\n  "
+        "c 12.5 5 _ 15 27.5\n\n"
+        "eval instant at 3m30s c[2m] anchored\n  expect range vector from 90s to 210s step 30s\n  "
+        "c 20 5 _ 15 15\n\n"
+        "eval instant at 3m30s increase(h[3m] smoothed)\n  {} {{count:19 sum:30 buckets:[19]}}\n\n"
+        "eval instant at 4m30s increase(h[3m] smoothed)\n  {} {{count:21 sum:40 buckets:[21]}}\n\n"
+        "eval instant at 5m rate(h[256s] anchored)\n  {} {{count:0.125 sum:0.203125 "
+        "buckets:[0.125]}}\n\n"
+        "eval instant at 3m30s resets(h[2m] anchored)\n  {} 1\n\n"
+        "eval instant at 30s h smoothed\n  h {{count:8 sum:12 buckets:[8]}}\n\n"
+        "eval instant at 90s h smoothed\n  h {{count:1 sum:2 buckets:[1]}}\n\n"
+        "eval instant at 6m h smoothed\n  h {{count:4 sum:4 buckets:[4]}}\n\n");
 }
 
 /* A series `x` with the label `l` of so many bytes. */
@@ -386,7 +427,8 @@ static const char *refusal_over_label(const char *query, size_t bytes)
     buf_fill(&value, 'v', bytes);
     const struct label v[] = { { STR("__name__"), STR("x") }, { STR("l"), buf_view(&value) } };
     assert_true(storage_appender(st, NULL, &ap, &err));
-    assert_int_equal(append_sample(ap, &(series_ref){ 0 }, &(struct labels){ v, 2 }, 0, 1), APPEND_OK);
+    assert_int_equal(append_sample(ap, &(series_ref){ 0 }, &(struct labels){ v, 2 }, 0, 1),
+                     APPEND_OK);
     assert_true(append_commit(ap, &err));
     struct promql_expr *e = promql_parse(str_c(query), 0, &err);
     bool ok = promql_run(e, &(struct promql_run){ .storage = st }, &r, &err);
@@ -402,8 +444,9 @@ static void labels_that_are_made_or_searched_are_bounded(void **state)
     (void)state;
     assert_string_equal(refusal_over_label("label_join(x, 'l', '--', 'l', 'l', 'l', 'l')", 4 << 20),
                         "a label value needs more than 16777216 bytes");
-    assert_string_equal(refusal_over_label("label_replace(x, 'l', '', 'l', '(a|bc){500}')", 1 << 20),
-                        "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
+    assert_string_equal(
+        refusal_over_label("label_replace(x, 'l', '', 'l', '(a|bc){500}')", 1 << 20),
+        "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
 }
 
 static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
@@ -414,7 +457,8 @@ static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(STR("x"), 0, &err);
     (void)state;
-    assert_true(promql_run(e, &(struct promql_run){ .storage = st, .is_range = true, .budget = &b }, &r, &err));
+    assert_true(promql_run(e, &(struct promql_run){ .storage = st, .is_range = true, .budget = &b },
+                           &r, &err));
     assert_true(r->n == 1 && r->stats.steps_count == 1 && !r->stats.per_step);
     assert_true(r->booked_bytes >= r->arena.used_bytes && r->booked_bytes == b.used_bytes);
     assert_true(r->stats.eval_s >= r->stats.inner_s && r->stats.eval_s >= r->stats.prepare_s);
@@ -444,16 +488,22 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rate_reaches_its_edge_across_a_tenth_more_than_an_interval),
-        cmocka_unit_test(ranges_are_open_on_the_left),      cmocka_unit_test(start_times_make_zero_points),
-        cmocka_unit_test(anchored_takes_samples_at_the_edges), cmocka_unit_test(fill_stands_in_for_the_missing),
-        cmocka_unit_test(info_joins_by_identity),           cmocka_unit_test(duration_expressions_are_seconds),
-        cmocka_unit_test(equal_labels_are_an_error),        cmocka_unit_test(wrong_expectations_are_found),
+        cmocka_unit_test(ranges_are_open_on_the_left),
+        cmocka_unit_test(start_times_make_zero_points),
+        cmocka_unit_test(anchored_takes_samples_at_the_edges),
+        cmocka_unit_test(fill_stands_in_for_the_missing),
+        cmocka_unit_test(info_joins_by_identity),
+        cmocka_unit_test(duration_expressions_are_seconds),
+        cmocka_unit_test(equal_labels_are_an_error),
+        cmocka_unit_test(wrong_expectations_are_found),
         cmocka_unit_test(a_warning_is_expected_with_or_without_its_place),
         cmocka_unit_test(absent_has_no_label_of_which_values_are_excluded),
         cmocka_unit_test(queries_share_a_bound_and_small_ones_always_run),
         cmocka_unit_test(growing_labels_stop_when_nobody_waits),
-        cmocka_unit_test(limits_end_queries),               cmocka_unit_test(each_step_of_a_range_is_what_it_is_alone),
-        cmocka_unit_test(quantiles_need_no_order),          cmocka_unit_test(falls_and_nans_are_found_wherever_they_are),
+        cmocka_unit_test(limits_end_queries),
+        cmocka_unit_test(each_step_of_a_range_is_what_it_is_alone),
+        cmocka_unit_test(quantiles_need_no_order),
+        cmocka_unit_test(falls_and_nans_are_found_wherever_they_are),
         cmocka_unit_test(anchored_and_smoothed_ranges_see_resets),
         cmocka_unit_test(labels_that_are_made_or_searched_are_bounded),
         cmocka_unit_test(a_result_keeps_its_memory_booked_and_tells_its_times),

@@ -47,8 +47,9 @@ static void all_operators_and_functions_are_listed_and_experiments_are_off(void 
         const char *line;
         bool experimental;
     } rows[] = {
-        { "promql.without\n", false },        { "promql_operators.!=\n", false },   { "promql_operators.unless\n", false },
-        { "promql_operators.limitk\n", true }, { "promql_functions.abs\n", false }, { "promql_functions.year\n", false },
+        { "promql.without\n", false },          { "promql_operators.!=\n", false },
+        { "promql_operators.unless\n", false }, { "promql_operators.limitk\n", true },
+        { "promql_functions.abs\n", false },    { "promql_functions.year\n", false },
         { "promql_functions.info\n", true },
     };
     struct buf always = { 0 }, with = { 0 };
@@ -56,7 +57,8 @@ static void all_operators_and_functions_are_listed_and_experiments_are_off(void 
     promql_list_features(0, note_if_on, &always);
     promql_list_features(promql_feature(STR("promql-experimental-functions")), note_if_on, &with);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        assert_int_equal(str_contains(buf_view(&always), str_c(rows[i].line)), !rows[i].experimental);
+        assert_int_equal(str_contains(buf_view(&always), str_c(rows[i].line)),
+                         !rows[i].experimental);
         assert_true(str_contains(buf_view(&with), str_c(rows[i].line)));
     }
     buf_deinit(&always);

@@ -50,8 +50,10 @@ static void an_infinity_beats_nan_and_zeros_have_an_order(void **state)
     for (size_t i = 0; i < ARRAY_LEN(ascending); i++) {
         const double v = ascending[i];
         for (size_t k = 0; k < ARRAY_LEN(ascending); k++) {
-            assert_int_equal(f64_bits(math_min(v, ascending[k])), f64_bits(ascending[i < k ? i : k]));
-            assert_int_equal(f64_bits(math_max(v, ascending[k])), f64_bits(ascending[i < k ? k : i]));
+            assert_int_equal(f64_bits(math_min(v, ascending[k])),
+                             f64_bits(ascending[i < k ? i : k]));
+            assert_int_equal(f64_bits(math_max(v, ascending[k])),
+                             f64_bits(ascending[i < k ? k : i]));
         }
         assert_true(v == -F64_INF ? math_min(v, F64_NAN) == v && math_min(F64_NAN, v) == v
                                   : isnan(math_min(v, F64_NAN)) && isnan(math_min(F64_NAN, v)));

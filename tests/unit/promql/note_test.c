@@ -53,9 +53,10 @@ static void forced_buckets_are_told_by_their_extremes(void **state)
     note_forced(&ev, 3, STR("z"), -6, -5, 7, 1001000);
     notes_finish(&ev, false, &infos);
     assert_int_equal(infos.n, 3);
-    assert_string_equal(strstr(infos.v[0].p, " for metric"),
-                        " for metric name \"x\", from buckets 1.25 to 4.125, with a max diff of 1.3, "
-                        "over 4 samples from 1969-12-31T23:59:58Z to 1970-01-01T00:00:01Z (1:2)");
+    assert_string_equal(
+        strstr(infos.v[0].p, " for metric"),
+        " for metric name \"x\", from buckets 1.25 to 4.125, with a max diff of 1.3, "
+        "over 4 samples from 1969-12-31T23:59:58Z to 1970-01-01T00:00:01Z (1:2)");
     assert_string_equal(strstr(infos.v[1].p, " for metric"),
                         " for metric name \"y\", from buckets 5 to 6, with a max diff of 7, "
                         "over 1 samples from 1969-12-31T23:43:20Z to 1969-12-31T23:43:20Z (2:1)");

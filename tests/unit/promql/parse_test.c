@@ -1,9 +1,9 @@
-#include <stdarg.h>
-#include <stddef.h>
-#include <setjmp.h>
-#include <stdint.h>
 #include <cmocka.h>
 #include <pthread.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
 
 #include "promql/promql.h"
 #include "regex/effort.h"
@@ -64,21 +64,27 @@ static void errors_say_where(void **state)
 {
     (void)state;
     fails_with("", ALL, "unknown position: parse error: no expression found in input");
-    fails_with("foo{a=}", ALL, "1:7: parse error: unexpected \"}\" in label matching, expected string");
-    fails_with("1 == 2", ALL, "1:3: parse error: comparisons between scalars must use BOOL modifier");
+    fails_with("foo{a=}", ALL,
+               "1:7: parse error: unexpected \"}\" in label matching, expected string");
+    fails_with("1 == 2", ALL,
+               "1:3: parse error: comparisons between scalars must use BOOL modifier");
     fails_with("sum(x", ALL, "1:6: parse error: unclosed left parenthesis");
-    fails_with("rate(x)", ALL, "1:6: parse error: expected type range vector in call to function \"rate\", got instant vector");
+    fails_with("rate(x)", ALL,
+               "1:6: parse error: expected type range vector in call to function \"rate\", got "
+               "instant vector");
     fails_with("\n  nosuch(x)", ALL, "2:3: parse error: unknown function with name \"nosuch\"");
     fails_with("x[1/0]", ALL, "1:4: parse error: division by zero");
 }
 static void features_open_what_they_name(void **state)
 {
     (void)state;
-    fails_with("mad_over_time(x[5m])", 0, "1:1: parse error: function \"mad_over_time\" is not enabled");
+    fails_with("mad_over_time(x[5m])", 0,
+               "1:1: parse error: function \"mad_over_time\" is not enabled");
     fails_with("limitk(1, x)", 0,
                "1:1: parse error: limitk() is experimental and must be enabled with "
                "--enable-feature=promql-experimental-functions");
-    fails_with("a + fill(1) b", 0, "1:1: parse error: binop fill modifiers are experimental and not enabled");
+    fails_with("a + fill(1) b", 0,
+               "1:1: parse error: binop fill modifiers are experimental and not enabled");
 }
 static void depth_is_bounded(void **state)
 {
@@ -124,11 +130,15 @@ static void calls_as_deep_as_allowed_fit_the_stack(void **state)
 static void durations_are_shown_with_their_expressions(void **state)
 {
     static const char *const rows[][2] = {
-        { "m[5m] offset -(2m)", "\"range\":300000,\"rangeExpr\":null,\"offset\":-120000,\"offsetExpr\":null," },
-        { "m[(1m + 2) * step()]", "\"range\":0,\"rangeExpr\":{\"type\":\"durationExpr\",\"op\":\"*\",\"lhs\":{\"type\":\"durationExpr\",\"op\":\"+\","
-                                  "\"lhs\":{\"type\":\"numberLiteral\",\"val\":\"60\",\"duration\":true},"
-                                  "\"rhs\":{\"type\":\"numberLiteral\",\"val\":\"2\",\"duration\":false},\"wrapped\":true},"
-                                  "\"rhs\":{\"type\":\"durationExpr\",\"op\":\"step\",\"lhs\":null,\"rhs\":null,\"wrapped\":false},\"wrapped\":false}," },
+        { "m[5m] offset -(2m)",
+          "\"range\":300000,\"rangeExpr\":null,\"offset\":-120000,\"offsetExpr\":null," },
+        { "m[(1m + 2) * step()]",
+          "\"range\":0,\"rangeExpr\":{\"type\":\"durationExpr\",\"op\":\"*\",\"lhs\":{\"type\":"
+          "\"durationExpr\",\"op\":\"+\","
+          "\"lhs\":{\"type\":\"numberLiteral\",\"val\":\"60\",\"duration\":true},"
+          "\"rhs\":{\"type\":\"numberLiteral\",\"val\":\"2\",\"duration\":false},\"wrapped\":true},"
+          "\"rhs\":{\"type\":\"durationExpr\",\"op\":\"step\",\"lhs\":null,\"rhs\":null,"
+          "\"wrapped\":false},\"wrapped\":false}," },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -173,9 +183,15 @@ static void each_bound_takes_its_last_and_refuses_the_next(void **state)
         { { "", "x+", "x", "", "" }, PROMQL_DEPTH_MAX - 1, "1:1: parse error: " TOO_DEEP },
         { { "x[", "(", "1", ")", "]" }, PROMQL_DEPTH_MAX - 2, "1:1002: parse error: " TOO_DEEP },
         { { "x[", "1+", "1", "", "]" }, PROMQL_DEPTH_MAX - 1, "1:3: parse error: " TOO_DEEP },
-        { { "sort_by_label(x", ",``", ")", "", "" }, 1023, "1:3086: parse error: more than 1024 arguments" },
-        { { "x+on(", "a,", ")y", "", "" }, 512, "1:1030: parse error: more than 512 labels for grouping" },
-        { { "x", "        ", "       ", "", "" }, PROMQL_TEXT_MAX / 8 - 1, "query is too long: 1048584 bytes, at most 1048576" },
+        { { "sort_by_label(x", ",``", ")", "", "" },
+          1023,
+          "1:3086: parse error: more than 1024 arguments" },
+        { { "x+on(", "a,", ")y", "", "" },
+          512,
+          "1:1030: parse error: more than 512 labels for grouping" },
+        { { "x", "        ", "       ", "", "" },
+          PROMQL_TEXT_MAX / 8 - 1,
+          "query is too long: 1048584 bytes, at most 1048576" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -220,7 +236,8 @@ static void regular_expressions_of_several_queries_are_bounded_together(void **s
     assert_null(promql_parse_within(STR("x{a=~`\\pL+c`} +"), 0, &effort, &err));
     assert_true(once > 0 && effort == 2 * once);
     effort = REGEX_EFFORT_MAX;
-    assert_null(promql_parse_within(STR("label_replace(x, ``, ``, ``, `\\pL+c`)"), 0, &effort, &err));
+    assert_null(
+        promql_parse_within(STR("label_replace(x, ``, ``, ``, `\\pL+c`)"), 0, &effort, &err));
     assert_int_equal(err.column, 30);
 }
 
@@ -239,7 +256,8 @@ static void more_than_64_matchers_are_printed_in_their_own_order(void **state)
     for (int count = 64; count <= 65; count++) {
         struct buf given = { 0 }, sorted = { 0 };
         for (int i = 0; i < count; i++) {
-            buf_printf(&given, "%cl%02d=\"v\"%s", i ? ',' : '{', count - 1 - i, i == count - 1 ? "}" : "");
+            buf_printf(&given, "%cl%02d=\"v\"%s", i ? ',' : '{', count - 1 - i,
+                       i == count - 1 ? "}" : "");
             buf_printf(&sorted, "%cl%02d=\"v\"%s", i ? ',' : '{', i, i == count - 1 ? "}" : "");
         }
         prints_as(given.p, count == 64 ? sorted.p : given.p);
@@ -252,9 +270,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(calls_as_deep_as_allowed_fit_the_stack),
-        cmocka_unit_test(precedence_is_upstreams),      cmocka_unit_test(canonical_text_sorts_and_quotes),
-        cmocka_unit_test(numbers_have_their_forms),     cmocka_unit_test(errors_say_where),
-        cmocka_unit_test(features_open_what_they_name), cmocka_unit_test(depth_is_bounded),
+        cmocka_unit_test(precedence_is_upstreams),
+        cmocka_unit_test(canonical_text_sorts_and_quotes),
+        cmocka_unit_test(numbers_have_their_forms),
+        cmocka_unit_test(errors_say_where),
+        cmocka_unit_test(features_open_what_they_name),
+        cmocka_unit_test(depth_is_bounded),
         cmocka_unit_test(durations_are_shown_with_their_expressions),
         cmocka_unit_test(each_bound_takes_its_last_and_refuses_the_next),
         cmocka_unit_test(a_selector_or_a_metric_that_is_too_long_is_refused),

@@ -49,10 +49,12 @@ static bool works(struct err *err)
     return store.calls != store.fails_at || err_set(err, ERR_IO, "the store fails");
 }
 
-static bool strict_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool strict_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
 {
     const struct strict_set *set = container_of(s, struct strict_set, series);
-    return works(err) && series_read(set->of, mint > set->mint ? mint : set->mint, maxt < set->maxt ? maxt : set->maxt, out, err);
+    return works(err) && series_read(set->of, mint > set->mint ? mint : set->mint,
+                                     maxt < set->maxt ? maxt : set->maxt, out, err);
 }
 
 static struct str only_copy(struct str text)
@@ -88,22 +90,25 @@ static void tell_select(const struct matchers *ms, const struct select_hints *h)
 {
     struct buf b = { 0 };
     matchers_write(&b, ms);
-    buf_printf(&b, " %lld..%lld step=%lld range=%lld", (long long)h->mint, (long long)h->maxt, (long long)h->step_ms,
-               (long long)h->range_ms);
-    buf_printf(&b, "%s%.*s%s", h->function.n ? " in " : "", STR_ARG(h->function), h->by ? " by" : "");
+    buf_printf(&b, " %lld..%lld step=%lld range=%lld", (long long)h->mint, (long long)h->maxt,
+               (long long)h->step_ms, (long long)h->range_ms);
+    buf_printf(&b, "%s%.*s%s", h->function.n ? " in " : "", STR_ARG(h->function),
+               h->by ? " by" : "");
     for (size_t i = 0; i < h->grouping_count; i++)
         buf_printf(&b, " %.*s", STR_ARG(h->grouping[i]));
     scenario_say("select %s%s", b.p, h->newest ? " newest" : "");
     buf_deinit(&b);
 }
 
-static bool strict_select(struct querier *base, const struct matchers *ms, const struct select_hints *h,
-                          struct series_set **out, struct err *err)
+static bool strict_select(struct querier *base, const struct matchers *ms,
+                          const struct select_hints *h, struct series_set **out, struct err *err)
 {
     static const struct series_set_ops ops = { strict_next };
     struct strict_querier *q = container_of(base, struct strict_querier, base);
     struct strict_set *set = MEM_NEW(struct strict_set);
-    *set = (struct strict_set){ .base.ops = &ops, .mint = base->mint, .maxt = base->maxt, .next = q->sets };
+    *set = (struct strict_set){
+        .base.ops = &ops, .mint = base->mint, .maxt = base->maxt, .next = q->sets
+    };
     q->sets = set;
     *out = &set->base;
     if (store.tells)
@@ -130,10 +135,12 @@ static void strict_close(struct querier *base)
     mem_free(q);
 }
 
-static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **out,
-                           struct err *err)
+static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                           struct querier **out, struct err *err)
 {
-    static const struct querier_ops ops = { .select = strict_select, .warnings = strict_warnings, .close = strict_close };
+    static const struct querier_ops ops = { .select = strict_select,
+                                            .warnings = strict_warnings,
+                                            .close = strict_close };
     (void)st;
     if (store.tells)
         scenario_say("querier %lld..%lld", (long long)mint, (long long)maxt);
@@ -142,14 +149,16 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
     struct strict_querier *q = MEM_NEW(struct strict_querier);
     q->base = (struct querier){ &ops, a, mint, maxt };
     *out = &q->base;
-    return storage_querier(script_store_storage(store.samples), scenario_arena(), mint, maxt, &q->inner, err);
+    return storage_querier(script_store_storage(store.samples), scenario_arena(), mint, maxt,
+                           &q->inner, err);
 }
 
 static void load(void)
 {
     struct script_line l, starts = { 0 };
     struct err err = { 0 };
-    for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line); starts = l) {
+    for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);
+         starts = l) {
         if (!script_line_parse(scenario_arena(), line, &l, &err))
             fail_msg("%s", err.text);
         for (size_t i = 0; i < l.n && !l.is_start_times; i++) {
@@ -159,7 +168,8 @@ static void load(void)
             const struct float_histogram marker = { .sum = stale_nan() };
             bool marks = scenario_has("stale-histograms") && is_stale_nan(l.v[i].v);
             if (!l.v[i].omitted)
-                assert_true(script_series_add(store.samples, s, t, l.v[i].v, marks ? &marker : l.v[i].h, start, &err));
+                assert_true(script_series_add(store.samples, s, t, l.v[i].v,
+                                              marks ? &marker : l.v[i].h, start, &err));
         }
     }
 }
@@ -204,7 +214,8 @@ static void write_histogram(struct buf *b, const struct float_histogram *h)
 }
 
 /* Of a range each step up to the last sample; of a range vector the samples with their seconds. */
-static void write_series(struct buf *b, const struct promql_run *run, bool with_times, const struct promql_series *s)
+static void write_series(struct buf *b, const struct promql_run *run, bool with_times,
+                         const struct promql_series *s)
 {
     int64_t step = run->start_ms;
     buf_c(b, scenario_show(s->labels));
@@ -252,7 +263,8 @@ static const char *statistics(const struct promql_run *run, const struct promql_
     if (total != s->samples_total)
         buf_printf(&b, " of %llu", (unsigned long long)s->samples_total);
     buf_printf(&b, "; %llu)", (unsigned long long)s->samples_peak);
-    assert_true(s->samples_read == s->samples_total && s->start_ms == run->start_ms && s->step_ms == run->step_ms);
+    assert_true(s->samples_read == s->samples_total && s->start_ms == run->start_ms &&
+                s->step_ms == run->step_ms);
     return arena_str_take(scenario_arena(), &b).p;
 }
 
@@ -271,9 +283,11 @@ static struct promql_expr *prepare(struct promql_run *run)
         .lookback_ms = scenario_span("lookback", 0),
         .subquery_step_ms = scenario_span("subquery-step", 0),
         .stop = &store.stop,
-        .features = PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS | PROMQL_PER_STEP_STATS |
+        .features = PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS |
+                    PROMQL_PER_STEP_STATS |
                     (scenario_has("delayed") ? PROMQL_DELAYED_NAME_REMOVAL : 0) |
-                    (scenario_has("starts") ? PROMQL_START_TIMES : 0) | (scenario_has("types") ? PROMQL_TYPE_AND_UNIT : 0),
+                    (scenario_has("starts") ? PROMQL_START_TIMES : 0) |
+                    (scenario_has("types") ? PROMQL_TYPE_AND_UNIT : 0),
     };
     struct promql_expr *e = promql_parse(scenario_word(1), run->features, &err);
     if (!e)
@@ -282,7 +296,8 @@ static struct promql_expr *prepare(struct promql_run *run)
 }
 
 /* NULL, with err. */
-static struct promql_result *attempt(const struct promql_expr *e, const struct promql_run *run, struct err *err)
+static struct promql_result *attempt(const struct promql_expr *e, const struct promql_run *run,
+                                     struct err *err)
 {
     struct promql_result unset, *r = &unset;
     store.calls = 0;
@@ -290,27 +305,31 @@ static struct promql_result *attempt(const struct promql_expr *e, const struct p
     err->code = ERR_NONE;
     bool ok = promql_run(e, run, &r, err);
     if (ok != (r != NULL) || ok != (err->code == ERR_NONE))
-        fail_msg("%.*s: %s with \"%s\"", STR_ARG(promql_text(e)), ok ? "succeeds" : "fails", err->text);
+        fail_msg("%.*s: %s with \"%s\"", STR_ARG(promql_text(e)), ok ? "succeeds" : "fails",
+                 err->text);
     return r;
 }
 
 /* True: refused, with this code and these words at the end. False: the answer is whole. */
-static bool is_refused(const struct promql_expr *e, const struct promql_run *run, struct str whole, enum err_code code,
-                       const char *words)
+static bool is_refused(const struct promql_expr *e, const struct promql_run *run, struct str whole,
+                       enum err_code code, const char *words)
 {
     static struct err err;
     struct promql_result *r = attempt(e, run, &err);
-    if (r ? !str_eq(answer(run, r), whole) : err.code != code || !str_ends(err_text(&err), str_c(words)))
+    if (r ? !str_eq(answer(run, r), whole)
+          : err.code != code || !str_ends(err_text(&err), str_c(words)))
         fail_msg("%.*s: %s", STR_ARG(promql_text(e)), r ? answer(run, r).p : err.text);
     promql_result_free(r);
     return !r;
 }
 
-static bool is_too_many(const struct promql_expr *e, struct promql_run run, struct str whole, size_t samples_max)
+static bool is_too_many(const struct promql_expr *e, struct promql_run run, struct str whole,
+                        size_t samples_max)
 {
     run.samples_max = samples_max;
     run.features &= ~(unsigned)PROMQL_PER_STEP_STATS;
-    return is_refused(e, &run, whole, ERR_LIMIT, "would load too many samples into memory in query execution");
+    return is_refused(e, &run, whole, ERR_LIMIT,
+                      "would load too many samples into memory in query execution");
 }
 
 static void query(void)
@@ -325,7 +344,8 @@ static void query(void)
         scenario_say("%s%s", answer(&run, r).p, statistics(&run, &r->stats));
     else
         scenario_say_err(&err);
-    assert_true(!r || r->stats.samples_peak < 2 || is_too_many(e, run, STR_EMPTY, r->stats.samples_peak - 1));
+    assert_true(!r || r->stats.samples_peak < 2 ||
+                is_too_many(e, run, STR_EMPTY, r->stats.samples_peak - 1));
     promql_result_free(r);
     promql_expr_free(e);
 }
@@ -345,7 +365,8 @@ static void starve(void)
         assert_true(is_refused(e, &run, whole, ERR_IO, "the store fails"));
     /* One that is stopped may get to its end, but not past the next series. */
     for (store.stops_at = calls; store.stops_at; store.stops_at--) {
-        (void)is_refused(e, &run, whole, ERR_CANCELLED, "query was canceled in expression evaluation");
+        (void)is_refused(e, &run, whole, ERR_CANCELLED,
+                         "query was canceled in expression evaluation");
         assert_true(store.calls <= store.stops_at + 2);
     }
     do
@@ -374,10 +395,20 @@ static void end(void)
 int main(void)
 {
 #define HERE "tests/unit/promql/queries/"
-    static const struct scenario_verb verbs[] = { { "load", load }, { "query", query }, { "starve", starve }, { NULL, NULL } };
+    static const struct scenario_verb verbs[] = {
+        { "load", load }, { "query", query }, { "starve", starve }, { NULL, NULL }
+    };
     static const char *const paths[] = {
-        HERE "selectors.scn", HERE "operators.scn",  HERE "aggregations.scn", HERE "functions.scn", HERE "over_time.scn",
-        HERE "rates.scn",     HERE "histograms.scn", HERE "extended.scn",     HERE "info.scn",      HERE "limits.scn",
+        HERE "selectors.scn",
+        HERE "operators.scn",
+        HERE "aggregations.scn",
+        HERE "functions.scn",
+        HERE "over_time.scn",
+        HERE "rates.scn",
+        HERE "histograms.scn",
+        HERE "extended.scn",
+        HERE "info.scn",
+        HERE "limits.scn",
         NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);

@@ -17,7 +17,8 @@ static void buckets_say_which_of_their_edges_belong_to_them(void **state)
           "{\"count\":\"6\",\"sum\":\"-0.5\",\"buckets\":"
           "[[1,\"-1\",\"-0.5\",\"1\"],[3,\"-0.25\",\"0.25\",\"2\"],[0,\"1\",\"2\",\"3\"]]}" },
         { "x {{schema:-53 count:3 custom_values:[5] buckets:[1 2]}}",
-          "{\"count\":\"3\",\"sum\":\"0\",\"buckets\":[[3,\"-Inf\",\"5\",\"1\"],[0,\"5\",\"+Inf\",\"2\"]]}" },
+          "{\"count\":\"3\",\"sum\":\"0\",\"buckets\":[[3,\"-Inf\",\"5\",\"1\"],[0,\"5\",\"+Inf\","
+          "\"2\"]]}" },
     };
     struct arena a;
     (void)state;

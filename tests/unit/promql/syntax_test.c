@@ -12,7 +12,8 @@
 
 static struct str text(void)
 {
-    return scenario_more().n ? str_sub(scenario_more(), 0, scenario_more().n - 1) : scenario_word(1);
+    return scenario_more().n ? str_sub(scenario_more(), 0, scenario_more().n - 1)
+                             : scenario_word(1);
 }
 
 static void say(struct buf *b)
@@ -23,7 +24,9 @@ static void say(struct buf *b)
 static void say_refusal(const struct err *err)
 {
     assert_int_equal(err->code, ERR_INVALID);
-    assert_true(text().n == 0 || str_starts(err_text(err), arena_printf(scenario_arena(), "%u:%u: ", err->line, err->column)));
+    assert_true(text().n == 0 ||
+                str_starts(err_text(err),
+                           arena_printf(scenario_arena(), "%u:%u: ", err->line, err->column)));
     scenario_say("%s", err->text);
 }
 
@@ -141,6 +144,7 @@ int main(void)
         { "parse", parse },   { "shape", shape },       { "pretty", pretty }, { "json", json },
         { "tokens", tokens }, { "selector", selector }, { "metric", metric }, { NULL, NULL },
     };
-    static const char *const paths[] = { HERE "words.scn", HERE "grammar.scn", HERE "printing.scn", NULL };
+    static const char *const paths[] = { HERE "words.scn", HERE "grammar.scn", HERE "printing.scn",
+                                         NULL };
     return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
 }

@@ -23,13 +23,16 @@ static void it_gives_the_samples_of_a_closed_range_and_nothing_else(void **state
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int64_t t = 0; t < 8; t++)
-        assert_true(script_series_add(store, script_store_series(store, ls), t, 0, t % 2 ? &(struct float_histogram){ 0 } : NULL,
-                                      t == 3 ? 1 : 0, &err));
-    assert_true(storage_querier(st, &a, 0, 9, &q, &err) && querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
+        assert_true(script_series_add(store, script_store_series(store, ls), t, 0,
+                                      t % 2 ? &(struct float_histogram){ 0 } : NULL, t == 3 ? 1 : 0,
+                                      &err));
+    assert_true(storage_querier(st, &a, 0, 9, &q, &err) &&
+                querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
     assert_true(series_set_next(set, &s, &err));
     for (int64_t from = 2; from <= 3; from++, columns_reset(&c)) {
         assert_true(series_read(s, from, from + 2, &c, &err));
-        assert_true(c.n + c.hn == 3 && c.t[0] == 2 * (from - 1) && c.ht[0] == 3 && c.st[0] == 0 && c.hst[0] == 1);
+        assert_true(c.n + c.hn == 3 && c.t[0] == 2 * (from - 1) && c.ht[0] == 3 && c.st[0] == 0 &&
+                    c.hst[0] == 1);
     }
     assert_false(series_chunks(s, 0, 9, NULL, NULL, &err));
     assert_true(querier_label_names(q, NULL, 0, &names, &err) && names.n == 0);
@@ -43,6 +46,7 @@ static void it_gives_the_samples_of_a_closed_range_and_nothing_else(void **state
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(it_gives_the_samples_of_a_closed_range_and_nothing_else) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        it_gives_the_samples_of_a_closed_range_and_nothing_else) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

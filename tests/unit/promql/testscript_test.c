@@ -13,10 +13,12 @@ static void script(void)
     struct testscript_counts counts = { 0 };
     struct err err = { 0 };
     bool ok = testscript_run(scenario_more(), &report, &counts, &err);
-    scenario_say("%.*s%zu passed, %zu failed", STR_ARG(buf_view(&report)), counts.passed, counts.failed);
+    scenario_say("%.*s%zu passed, %zu failed", STR_ARG(buf_view(&report)), counts.passed,
+                 counts.failed);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok) {
-        assert_true(str_starts(err_text(&err), arena_printf(scenario_arena(), "line %u: ", err.line)));
+        assert_true(
+            str_starts(err_text(&err), arena_printf(scenario_arena(), "line %u: ", err.line)));
         scenario_say_err(&err);
     }
     buf_deinit(&report);
@@ -39,8 +41,10 @@ static void line(void)
     struct err err = { 0 };
     struct buf b = { 0 };
     struct str text = scenario_more().n ? str_trim(scenario_more()) : scenario_word(1);
-    bool ok = scenario_has("first") ? script_line_parse_first(scenario_arena(), text, (size_t)scenario_number("first", 0), &l, &err)
-                                    : script_line_parse(scenario_arena(), text, &l, &err);
+    bool ok = scenario_has("first")
+                  ? script_line_parse_first(scenario_arena(), text,
+                                            (size_t)scenario_number("first", 0), &l, &err)
+                  : script_line_parse(scenario_arena(), text, &l, &err);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok) {
         scenario_say_err(&err);
@@ -62,7 +66,10 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "script", script }, { "line", line }, { NULL, NULL } };
-    static const char *const paths[] = { "tests/unit/promql/testscript.scn", "tests/unit/promql/testscript_line.scn", NULL };
+    static const struct scenario_verb verbs[] = { { "script", script },
+                                                  { "line", line },
+                                                  { NULL, NULL } };
+    static const char *const paths[] = { "tests/unit/promql/testscript.scn",
+                                         "tests/unit/promql/testscript_line.scn", NULL };
     return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
 }

@@ -1,9 +1,9 @@
 /* Regular expressions: Go's syntax and words, fast paths, replacement. Expectations were checked with Go's regexp. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "regex/regex.h"
@@ -67,7 +67,8 @@ static void errors_are_in_gos_words(void **state)
     assert_true(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "b"));
     assert_false(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "ab"));
     assert_null(regex_compile(STR("a\\"), 0, &err));
-    assert_string_equal(err.text, "error parsing regexp: trailing backslash at end of expression: ``");
+    assert_string_equal(err.text,
+                        "error parsing regexp: trailing backslash at end of expression: ``");
     assert_null(regex_compile(STR("a\xff"), 0, &err));
     assert_int_equal(strncmp(err.text, "error parsing regexp: invalid UTF-8: `", 38), 0);
 }
@@ -78,7 +79,8 @@ static void syntax_of_go_that_re2_lacks_is_taken(void **state)
     assert_true(matches("(?<n>a)b", REGEX_ANCHORED, "ab"));
     assert_true(matches("\\p{Letter}+", REGEX_ANCHORED, "é"));
     assert_true(matches("\\p{greek}\\p{LU}\\pn", REGEX_ANCHORED, "αÉ1"));
-    assert_true(matches("\\p{ASCII}\\P{ascii}[\\p{^ASCII}1]+[^\\P{^ASCII}]", REGEX_ANCHORED, "aéé1é"));
+    assert_true(
+        matches("\\p{ASCII}\\P{ascii}[\\p{^ASCII}1]+[^\\P{^ASCII}]", REGEX_ANCHORED, "aéé1é"));
     assert_false(matches("\\p{ASCII}", REGEX_ANCHORED, "é"));
     assert_true(matches("a(?i)*", REGEX_ANCHORED, "aaa"));
     assert_true(matches("^\\Qa.b", 0, "a.b"));
@@ -121,9 +123,10 @@ static void prefix_is_what_every_match_starts_with(void **state)
     static const struct {
         const char *text, *prefix;
     } cases[] = {
-        { "abc.*", "abc" }, { "abc?", "ab" },   { "abé*", "ab" }, { "ab|ac", "a" },  { "ab\\d|c", "" },
-        { "(a|b)", "" },    { "a\\.b.+", "a.b" }, { ".*a", "" },  { "ab\\d+", "ab" }, { "a[|]b|c", "" },
-        { "ab(?)?", "a" },  { "ab(?i)*", "a" },   { "ab(?:c)*", "ab" }, { "ab\\Q\\E*", "" }, { "a[b])?(", "" },
+        { "abc.*", "abc" },   { "abc?", "ab" },    { "abé*", "ab" },     { "ab|ac", "a" },
+        { "ab\\d|c", "" },    { "(a|b)", "" },     { "a\\.b.+", "a.b" }, { ".*a", "" },
+        { "ab\\d+", "ab" },   { "a[|]b|c", "" },   { "ab(?)?", "a" },    { "ab(?i)*", "a" },
+        { "ab(?:c)*", "ab" }, { "ab\\Q\\E*", "" }, { "a[b])?(", "" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct regex *re = compile(cases[i].text, REGEX_ANCHORED);
@@ -160,7 +163,8 @@ static void matching_empty_is_known(void **state)
     regex_release(no);
 }
 
-static void replace_is(const char *text, const char *subject, const char *replacement, const char *want)
+static void replace_is(const char *text, const char *subject, const char *replacement,
+                       const char *want)
 {
     struct regex *re = compile(text, 0);
     struct buf out = { 0 };
@@ -296,7 +300,8 @@ static void a_long_text_is_read_once_for_all_replacements(void **state)
 static void a_literal_between_gaps_is_searched_once(void **state)
 {
     (void)state;
-    static const char *const patterns[] = { ".*a.*", ".+a.*", ".*a.+", ".+aa.+", ".*a\na.*", ".+\n.+" };
+    static const char *const patterns[] = { ".*a.*",  ".+a.*",    ".*a.+",
+                                            ".+aa.+", ".*a\na.*", ".+\n.+" };
     for (size_t i = 0; i < 2 * ARRAY_LEN(patterns); i++) {
         struct regex *re = compile(patterns[i / 2], REGEX_ANCHORED | (i % 2 ? REGEX_DOTALL : 0));
         for (unsigned number = 0; number < 4 * 4 * 4 * 4 * 4; number++) {
@@ -304,7 +309,8 @@ static void a_literal_between_gaps_is_searched_once(void **state)
             size_t n = 0;
             for (unsigned rest = number; rest; rest /= 4)
                 text[n++] = "aab\n"[rest % 4];
-            assert_int_equal(regex_match(re, str_of(text, n)), regex_find(re, str_of(text, n), 0, NULL, 0));
+            assert_int_equal(regex_match(re, str_of(text, n)),
+                             regex_find(re, str_of(text, n), 0, NULL, 0));
         }
         regex_release(re);
     }

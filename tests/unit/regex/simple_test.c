@@ -67,11 +67,12 @@ static void sets_are_multiplied_out(void **state)
 
 static void what_is_not_plain_is_no_set(void **state)
 {
-    static const char *const texts[] = { "[^a]",  "[a-]",  "[-a]",         "[b-a]",  "[A-a]",      "[0-a]", "[0-:]",
-                                         "[:-;]", "[/-9]", "[A-_]",        "[a-{]",  "[]",         "[",     "[a",
-                                         "[a-",   "[a]*",  "(a)+",         "(a",     "(",          "(?",    "(?i)a",
-                                         "a)",    "\\d",   "\\",           "\\\x80", "\\\xc3\xa4", "a|b?",  "^a",
-                                         ".",     "a\xff", "a\xef\xbf\xbd" };
+    static const char *const texts[] = {
+        "[^a]",   "[a-]",       "[-a]",  "[b-a]", "[A-a]", "[0-a]", "[0-:]",        "[:-;]",
+        "[/-9]",  "[A-_]",      "[a-{]", "[]",    "[",     "[a",    "[a-",          "[a]*",
+        "(a)+",   "(a",         "(",     "(?",    "(?i)a", "a)",    "\\d",          "\\",
+        "\\\x80", "\\\xc3\xa4", "a|b?",  "^a",    ".",     "a\xff", "a\xef\xbf\xbd"
+    };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         all_are(&(const char *const[2]){ texts[i], "none" }, 1);

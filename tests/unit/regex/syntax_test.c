@@ -11,7 +11,8 @@ static struct str with_bytes(struct str text)
     struct buf b = { 0 };
     for (size_t i = 0; i < text.n; i++) {
         bool escaped = text.p[i] == '%';
-        buf_byte(&b, (char)(escaped ? ascii_xdigit_value(text.p[i + 1]) << 4 | ascii_xdigit_value(text.p[i + 2])
+        buf_byte(&b, (char)(escaped ? ascii_xdigit_value(text.p[i + 1]) << 4 |
+                                          ascii_xdigit_value(text.p[i + 2])
                                     : text.p[i]));
         i += escaped ? 2 : 0;
     }
@@ -67,7 +68,9 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "check", check }, { "repeated", repeated }, { 0 } };
+    static const struct scenario_verb verbs[] = { { "check", check },
+                                                  { "repeated", repeated },
+                                                  { 0 } };
     static const char *const paths[] = { "tests/unit/regex/syntax.scn", NULL };
     return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
 }

@@ -1,19 +1,22 @@
 /* remote/ha_tracker: one replica of each cluster is taken, whoever is asked. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "remote/ha_tracker.h"
 #include "wire/pb.h"
 
 #define NOW INT64_C(1700000000000)
 
-static const struct ha_tracker_config config = { .update_ms = 15000, .failover_ms = 30000, .clusters_max = 2 };
+static const struct ha_tracker_config config = { .update_ms = 15000,
+                                                 .failover_ms = 30000,
+                                                 .clusters_max = 2 };
 static struct buf news;
 
-static enum ha_verdict ask(struct ha_tracker *t, const char *cluster, const char *replica, wall_ms at)
+static enum ha_verdict ask(struct ha_tracker *t, const char *cluster, const char *replica,
+                           wall_ms at)
 {
     struct str elected;
     buf_reset(&news);
@@ -99,7 +102,8 @@ static void an_election_at_the_start_of_all_time_is_forgotten(void **state)
 }
 
 /* What a peer says of a cluster; times since NOW. */
-static void hear(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since, wall_ms seen, wall_ms now)
+static void hear(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since,
+                 wall_ms seen, wall_ms now)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -140,10 +144,11 @@ static void of_two_elections_the_older_stands_while_both_are_fresh(void **state)
         wall_ms since, seen;
         const char *then;
     } cases[] = {
-        { "x", 11, 79999, "m 10 50000" }, { "x", 11, 80000, "x 11 80000" }, { "x", 9, 20001, "x 9 20001" },
-        { "x", 9, 20000, "m 10 50000" },  { "a", 10, 50001, "a 10 50001" }, { "x", 10, 50001, "m 10 50000" },
-        { "m", 9, 40000, "m 9 50000" },   { "m", 11, 60000, "m 10 60000" }, { "m", 10, 100001, "m 10 100000" },
-        { "", 9, 50000, "m 10 50000" },
+        { "x", 11, 79999, "m 10 50000" },   { "x", 11, 80000, "x 11 80000" },
+        { "x", 9, 20001, "x 9 20001" },     { "x", 9, 20000, "m 10 50000" },
+        { "a", 10, 50001, "a 10 50001" },   { "x", 10, 50001, "m 10 50000" },
+        { "m", 9, 40000, "m 9 50000" },     { "m", 11, 60000, "m 10 60000" },
+        { "m", 10, 100001, "m 10 100000" }, { "", 9, 50000, "m 10 50000" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -15,7 +15,8 @@ static struct {
     struct write_answer answer;
     struct arena arena;
 } w;
-static const struct labels up = { &(const struct label){ STR_INIT("__name__"), STR_INIT("up") }, 1 };
+static const struct labels up = { &(const struct label){ STR_INIT("__name__"), STR_INIT("up") },
+                                  1 };
 
 static int set_up(void **state)
 {
@@ -43,11 +44,13 @@ static size_t spent(void)
 static void each_thing_counts_for_its_texts_and_its_cost(void **state)
 {
     struct histogram_message m = { .h = { .positive.deltas_count = 3, .negative.deltas_count = 1 },
-                                   .fh = { .positive.buckets_count = 5, .negative.buckets_count = 2 } };
+                                   .fh = { .positive.buckets_count = 5,
+                                           .negative.buckets_count = 2 } };
     (void)state;
     assert_true(in_batch_spend_labels(&w.in, up) && spent() == 10 + COST_LABEL);
     assert_true(in_batch_spend_exemplar(&w.in, up) && spent() == 10 + COST_LABEL + 2 * COST_ITEM);
-    assert_true(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 1, 1) == APPEND_OK && spent() == COST_ITEM);
+    assert_true(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 1, 1) == APPEND_OK &&
+                spent() == COST_ITEM);
     m.t = INT64_MAX; /* so that the store does not look for the buckets */
     assert_int_equal(in_batch_histogram(&w.in, &(series_ref){ 0 }, &up, &m), APPEND_OUT_OF_BOUNDS);
     assert_int_equal(spent(), COST_HISTOGRAM + 4 * COST_BUCKET);
@@ -72,10 +75,13 @@ static void a_request_that_is_too_large_is_told_only_that_and_keeps_nothing(void
     assert_false(in_batch_spend_exemplar(&w.in, up));
     assert_false(in_batch_spend(&w.in, 1));
     assert_false(in_batch_problem(&w.in, 400, "bad again"));
-    assert_int_equal(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 2, 1), APPEND_OUT_OF_BOUNDS);
+    assert_int_equal(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 2, 1),
+                     APPEND_OUT_OF_BOUNDS);
     in_batch_end(&w.in, &w.arena, &w.answer);
     assert_true(w.answer.status == 400 && !storage_start_time(w.o.storage, &oldest));
-    assert_string_equal(w.answer.text.p, "request too large: its series, labels and samples expand to more than 256 MiB");
+    assert_string_equal(
+        w.answer.text.p,
+        "request too large: its series, labels and samples expand to more than 256 MiB");
 }
 
 static void labels_of_a_series_may_be_a_mebibyte(void **state)
@@ -91,7 +97,8 @@ static void labels_of_a_series_may_be_a_mebibyte(void **state)
     w.in.partial = false; /* as after another problem, which stays one */
     assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && !w.in.partial);
     in_batch_end(&w.in, &w.arena, &w.answer);
-    assert_true(str_starts(w.answer.text, STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
+    assert_true(str_starts(
+        w.answer.text, STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
 }
 
 static void an_answer_that_is_full_says_so_once(void **state)

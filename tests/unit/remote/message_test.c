@@ -1,9 +1,9 @@
 /* remote/send: what is put into a message is what a receiver reads out of it. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
@@ -71,7 +71,8 @@ static size_t samples_of(struct storage *st, const char *name)
     struct matcher m = { .op = MATCH_EQ, .name = STR("__name__"), .value = str_c(name) };
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err));
-    assert_true(querier_select(q, &(struct matchers){ &m, 1 }, NULL, &set, &err) && series_set_next(set, &s, &err));
+    assert_true(querier_select(q, &(struct matchers){ &m, 1 }, NULL, &set, &err) &&
+                series_set_next(set, &s, &err));
     if (s)
         assert_true(series_read(s, 0, INT64_MAX, &c, &err));
     size_t n = c.n + c.hn;
@@ -93,7 +94,8 @@ static void a_receiver_reads_what_was_written(void **state)
     const struct int_histogram h = { .count = 3, .sum = 4, .positive = { &span, 1, deltas, 2 } };
     (void)state;
     begin(&f);
-    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b"), *c = add_series(&f, 3, "c");
+    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b"),
+                      *c = add_series(&f, 3, "c");
     out_batch_float(f.batch, a, NOW, 1);
     out_batch_float(f.batch, b, NOW, 2);
     out_batch_float(f.batch, a, NOW + 1, 3);
@@ -168,7 +170,9 @@ static void what_is_too_old_is_left_out_with_its_exemplars(void **state)
     assert_int_equal(r.sent.of[OUT_FLOAT], 1);
     assert_int_equal(r.sent.of[OUT_EXEMPLAR], 0);
     assert_int_equal(r.too_old.of[OUT_FLOAT] + r.too_old.of[OUT_EXEMPLAR], 2);
-    assert_int_equal(str_find(buf_view(&plain), STR("\x01""a")), STR_NPOS);
+    assert_int_equal(str_find(buf_view(&plain), STR("\x01"
+                                                    "a")),
+                     STR_NPOS);
     buf_deinit(&plain);
     end(&f);
 }
@@ -206,7 +210,8 @@ static void symbols_stand_once_and_the_first_is_empty(void **state)
 }
 
 /* A series with labels of any length and a few samples, into the batch and as plain protobuf. Lengths in tens make many alike. */
-static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_t variety, struct buf *expected)
+static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_t variety,
+                       struct buf *expected)
 {
     static const double values[] = { 0, 1, 1e9, 1e9 + 1, -0.1, 0.3 };
     static const char text[400] = "some text";
@@ -214,7 +219,8 @@ static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_
     size_t n = 1 + rng_below(rng, ARRAY_LEN(ls)), series = pb_begin(expected, 1);
     bool dropped;
     for (size_t i = 0; i < n; i++) {
-        ls[i] = (struct label){ str_of(&"abcde"[i], 1), str_of(text, 1 + 10 * rng_below(rng, variety)) };
+        ls[i] = (struct label){ str_of(&"abcde"[i], 1),
+                                str_of(text, 1 + 10 * rng_below(rng, variety)) };
         out_label_write(expected, ls[i].name, ls[i].value);
     }
     series_table_put(&f->table, &(struct tail_series){ ref, { ls, n } }, 1);
@@ -274,7 +280,8 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
             char name[48], path[24];
             const double v[] = { 0, i % 7, 1e12 + i * i, 0.1 * (i % 40) };
             bool dropped;
-            snprintf(name, sizeof name, "http_server_%.*s_total", (int)(8 + i / 40), "requests_in_flight_now");
+            snprintf(name, sizeof name, "http_server_%.*s_total", (int)(8 + i / 40),
+                     "requests_in_flight_now");
             snprintf(path, sizeof path, "/api/v1/items/%u", i % 40);
             const struct label ls[] = { { STR("__name__"), str_c(name) },
                                         { STR("cluster"), STR("production-europe-west") },
@@ -283,7 +290,8 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
                                         { STR("job"), STR("frontend") },
                                         { STR("path"), str_c(path) } };
             series_table_put(&f->table, &(struct tail_series){ i, { ls, ARRAY_LEN(ls) } }, 1);
-            out_batch_float(f->batch, series_table_get(&f->table, i, &dropped), NOW + scrape * 15000, v[values]);
+            out_batch_float(f->batch, series_table_get(&f->table, i, &dropped),
+                            NOW + scrape * 15000, v[values]);
         }
 }
 
@@ -307,7 +315,8 @@ static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
         f.batch->number = 1;
         add_scrapes(&f, rows[i].values, rows[i].scrapes);
         write_v1(&f, INT64_MIN, &plain, &r);
-        assert_int_equal(f.writer.plain.n > 0, rows[i].scrapes > 1); /* times that alternate need the search */
+        assert_int_equal(f.writer.plain.n > 0,
+                         rows[i].scrapes > 1); /* times that alternate need the search */
         assert_in_range(f.packed_bytes, 1, rows[i].bytes_max);
         buf_deinit(&plain);
         end(&f);
@@ -317,7 +326,9 @@ static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
 /* Lengths of one to four bytes, of a series and of the whole. */
 static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void **state)
 {
-    static const size_t lengths[] = { 88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20 };
+    static const size_t lengths[] = {
+        88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20
+    };
     struct buf name = { 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {

@@ -1,14 +1,15 @@
 /* remote/receive: names, units and buckets of OpenTelemetry as Prometheus has them. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "remote/receive.h"
 #include "remote/receive/otlp_int.h"
 
-static void named(enum otlp_translation how, const char *name, const char *unit, enum otlp_kind kind, const char *want)
+static void named(enum otlp_translation how, const char *name, const char *unit,
+                  enum otlp_kind kind, const char *want)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -21,8 +22,10 @@ static void named(enum otlp_translation how, const char *name, const char *unit,
 static void metrics_get_their_unit_and_type_once(void **state)
 {
     (void)state;
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM, "http_server_duration_seconds");
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "net_io_total.x", "By/s", OTLP_COUNTER, "net_io_x_bytes_per_second_total");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM,
+          "http_server_duration_seconds");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "net_io_total.x", "By/s", OTLP_COUNTER,
+          "net_io_x_bytes_per_second_total");
     named(OTLP_UNDERSCORE_WITH_SUFFIXES, "ratio.used", "1", OTLP_GAUGE, "used_ratio");
     named(OTLP_UNDERSCORE_WITH_SUFFIXES, "2xx", "{request}", OTLP_SUM, "_2xx");
     named(OTLP_UNDERSCORE_WITH_SUFFIXES, "..", "", OTLP_GAUGE, "refused");
@@ -44,7 +47,8 @@ static void labelled(const struct otlp_config *c, const char *name, const char *
 
 static void labels_are_escaped_as_configured(void **state)
 {
-    struct otlp_config c = { .label_name_underscore_sanitization = true, .label_name_preserve_multiple_underscores = true };
+    struct otlp_config c = { .label_name_underscore_sanitization = true,
+                             .label_name_preserve_multiple_underscores = true };
     (void)state;
     labelled(&c, "a..b", "a__b");
     labelled(&c, "1st", "key_1st");
@@ -99,8 +103,13 @@ static void members_of_json_may_have_the_names_of_the_proto_file(void **state)
     struct buf camel = { 0 }, snake = { 0 };
     struct err err = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(otlp_from_json(&a, STR("{\"resourceMetrics\":[{\"scopeMetrics\":[{\"schemaUrl\":\"u\"}]}]}"), &camel, &err));
-    assert_true(otlp_from_json(&a, STR("{\"resource_metrics\":[{\"scope_metrics\":[{\"schema_url\":\"u\",\"schema_\":1}]}]}"), &snake, &err));
+    assert_true(otlp_from_json(
+        &a, STR("{\"resourceMetrics\":[{\"scopeMetrics\":[{\"schemaUrl\":\"u\"}]}]}"), &camel,
+        &err));
+    assert_true(otlp_from_json(
+        &a,
+        STR("{\"resource_metrics\":[{\"scope_metrics\":[{\"schema_url\":\"u\",\"schema_\":1}]}]}"),
+        &snake, &err));
     assert_true(camel.n && str_eq(buf_view(&camel), buf_view(&snake)));
     buf_deinit(&camel);
     buf_deinit(&snake);
@@ -115,7 +124,8 @@ static void a_name_of_any_number_of_words_gets_its_suffixes(void **state)
     for (size_t words = 1; words < 140; words++) {
         struct buf made = { 0 };
         buf_c(&name, words > 1 ? "..a" : "a");
-        assert_true(otlp_metric_name(&made, OTLP_UNDERSCORE_WITH_SUFFIXES, buf_view(&name), STR("By/s"), OTLP_COUNTER, &err));
+        assert_true(otlp_metric_name(&made, OTLP_UNDERSCORE_WITH_SUFFIXES, buf_view(&name),
+                                     STR("By/s"), OTLP_COUNTER, &err));
         assert_true(str_ends(buf_view(&made), STR("a_bytes_per_second_total")));
         assert_true(words > 127 || made.n == 2 * words + strlen("bytes_per_second_total"));
         buf_deinit(&made);

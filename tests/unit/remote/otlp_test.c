@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "remote/receive.h"
 #include "storage/memory.h"
@@ -17,12 +17,16 @@ struct capped {
 };
 static const struct appender_ops *inner_ops;
 
-static enum append_status capped_sample(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status capped_sample(struct appender *a, series_ref *ref,
+                                        const struct labels *ls, int64_t t, double v)
 {
-    return str_eq(labels_get(*ls, STR("__name__")), STR("new")) ? APPEND_SERIES_CAPPED : inner_ops->sample(a, ref, ls, t, v);
+    return str_eq(labels_get(*ls, STR("__name__")), STR("new"))
+               ? APPEND_SERIES_CAPPED
+               : inner_ops->sample(a, ref, ls, t, v);
 }
 
-static bool capped_appender(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool capped_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                            struct err *err)
 {
     static struct appender_ops ops;
     assert_true(storage_appender(container_of(st, struct capped, base)->inner, o, a, err));
@@ -66,11 +70,13 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     static const struct storage_ops ops = { .appender = capped_appender };
     struct capped st = { { &ops }, memory_storage_new() };
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = &st.base });
-    const struct otlp_config config = { .translation = how, .promote_all_resource_attributes = true };
+    const struct otlp_config config = { .translation = how,
+                                        .promote_all_resource_attributes = true };
     struct write_answer answer;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    receiver_write_otlp(r, &(struct otlp_settings){ .config = &config }, &a, buf_view(message), NOW, &answer);
+    receiver_write_otlp(r, &(struct otlp_settings){ .config = &config }, &a, buf_view(message), NOW,
+                        &answer);
     assert_int_equal(answer.status, status);
 
     struct querier *q;
@@ -78,7 +84,8 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     struct series *s;
     struct err err = { 0 };
     buf_reset(message);
-    assert_true(storage_querier(st.inner, &a, NOW, NOW, &q, &err) && querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
+    assert_true(storage_querier(st.inner, &a, NOW, NOW, &q, &err) &&
+                querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
     while (series_set_next(set, &s, &err) && s)
         labels_write_prometheus(message, s->labels);
     assert_string_equal(arena_printf(&a, "%.*s", STR_ARG(buf_view(message))).p, stored);

@@ -1,9 +1,9 @@
 /* remote/send: how far a far end has come is read back, and a damaged file is as good as none. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/log.h"
@@ -22,7 +22,8 @@ static void places_are_read_back_and_notes_replace_them(void **state)
     struct progress_file f;
     struct progress p;
     struct err err = { 0 };
-    struct shard_progress v[2] = { { { { 3, 40 }, 5 }, { { 3, 80 }, 0 }, 1000 }, { { { 3, 90 }, 0 }, { { 3, 90 }, 0 }, INT64_MIN } };
+    struct shard_progress v[2] = { { { { 3, 40 }, 5 }, { { 3, 80 }, 0 }, 1000 },
+                                   { { { 3, 90 }, 0 }, { { 3, 90 }, 0 }, INT64_MIN } };
     (void)state;
     progress_read(memfs_fs(m), PATH, &p);
     progress_open(&f, memfs_fs(m), PATH);
@@ -101,7 +102,8 @@ static void the_file_is_as_it_is_drawn_also_after_a_note(void **state)
     struct err err;
     (void)state;
     progress_open(&f, memfs_fs(m), PATH);
-    assert_true(progress_save(&f, &(struct progress){ 1, v }, &err) && progress_save(&f, &(struct progress){ 2, v }, &err));
+    assert_true(progress_save(&f, &(struct progress){ 1, v }, &err) &&
+                progress_save(&f, &(struct progress){ 2, v }, &err));
     assert_true(progress_note(&f, 1, v, &err) && memfs_get(m, PATH, &got));
     assert_true(str_eq(buf_view(&got), buf_view(&want)));
     progress_close(&f);
@@ -143,7 +145,8 @@ static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_i
         assert_int_equal(pread(fileno(log), line, sizeof line - 1, 0) > 0, rows[i].logged != NULL);
         assert_true(!rows[i].logged || strstr(line, rows[i].logged));
         assert_int_equal(p.shards, rows[i].read);
-        assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].doubt.index == 6 && p.v[0].done.record.offset == 2));
+        assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].doubt.index == 6 &&
+                                      p.v[0].done.record.offset == 2));
         fclose(log);
         progress_deinit(&p);
         buf_deinit(&b);

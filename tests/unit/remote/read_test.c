@@ -1,9 +1,9 @@
 /* remote/read: what one end serves is what the other end reads. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "block/chunkenc/chunk.h"
 #include "block/rechunk.h"
@@ -36,7 +36,8 @@ static void fill(struct storage *st)
 /* The request that a client with these external labels makes for {__name__="m",i!="1"}. */
 static void request(struct arena *a, struct read_ask *q, struct buf *out)
 {
-    struct matcher v[] = { { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("m") }, { .op = MATCH_NE, .name = STR("i"), .value = STR("1") } };
+    struct matcher v[] = { { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("m") },
+                           { .op = MATCH_NE, .name = STR("i"), .value = STR("1") } };
     const struct matchers ms = { v, 2 };
     const struct remote_read_config c = { .filter_external_labels = true };
     const struct select_hints hints = { .step_ms = 1000, .function = STR("rate") };
@@ -63,7 +64,8 @@ static void check(struct series_set *set, size_t series, size_t samples)
         assert_int_equal(c.n, samples);
         assert_true(c.v[0] == 10);
         columns_reset(&c);
-        assert_true(series_chunks(s, 10000, 19000, decode, &c, &err)); /* as who passes it on reads it */
+        assert_true(
+            series_chunks(s, 10000, 19000, decode, &c, &err)); /* as who passes it on reads it */
         assert_int_equal(c.n, samples);
         assert_true(c.v[0] == 10);
         assert_false(labels_has(s->labels, STR("replica")));
@@ -116,7 +118,9 @@ static void whoever_asked_can_end_a_long_answer(void **state)
     struct err err = { 0 };
     int looks = 0;
     struct storage *st = memory_storage_new();
-    const struct read_source from = { .storage = st, .external = external, .go_on = until_it_is_long, .arg = &looks };
+    const struct read_source from = {
+        .storage = st, .external = external, .go_on = until_it_is_long, .arg = &looks
+    };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     fill(st);
@@ -179,7 +183,8 @@ static void frames_of_a_series_are_one_and_damaged_ones_are_refused(void **state
 }
 
 /* An answer of one series: floats at two times, and a histogram at 30. */
-static bool answer_with(struct arena *a, int64_t first, int64_t second, const struct int_histogram *h, struct series_set **set)
+static bool answer_with(struct arena *a, int64_t first, int64_t second,
+                        const struct int_histogram *h, struct series_set **set)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -208,7 +213,8 @@ static void samples_follow_those_of_another_source_whatever_their_times(void **s
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(answer_with(&a, 10, 20, &(struct int_histogram){ .schema = 30 }, &set) && series_set_next(set, &s, &err));
+    assert_true(answer_with(&a, 10, 20, &(struct int_histogram){ .schema = 30 }, &set) &&
+                series_set_next(set, &s, &err));
     assert_true(series_read(s, 0, 100, &c, &err) && series_read(s, 0, 100, &c, &err));
     assert_true(c.n == 4 && c.hn == 2 && c.h[0]->schema == HISTOGRAM_SCHEMA_MAX);
     columns_deinit(&c);

@@ -17,7 +17,8 @@ static struct {
 
 /* ---- serving ---- */
 
-static bool stream(struct read_request *q, const struct read_source *from, struct buf *out, struct err *err)
+static bool stream(struct read_request *q, const struct read_source *from, struct buf *out,
+                   struct err *err)
 {
     struct read_stream *s = read_stream_new(q, from, (size_t)scenario_number("frame", 1000));
     bool ok = true;
@@ -33,7 +34,8 @@ static bool stream(struct read_request *q, const struct read_source *from, struc
 /* serve [--external=] [--limit=] [--frame=] [--quiet] */
 static void serve(void)
 {
-    const struct read_source from = { .storage = w.store, .external = scenario_labels(scenario_option("external")) };
+    const struct read_source from = { .storage = w.store,
+                                      .external = scenario_labels(scenario_option("external")) };
     struct read_request q;
     struct buf out = { 0 };
     struct err err = { 0 };
@@ -50,7 +52,8 @@ static void serve(void)
         scenario_say_err(&err);
     else if (!w.streamed && !scenario_has("quiet"))
         scenario_say("%s", pb_as_text(body));
-    for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n); body = str_from(body, 4 + n))
+    for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n);
+         body = str_from(body, 4 + n))
         scenario_say("frame %s", pb_as_text(str_sub(body, 4, n)));
 }
 
@@ -69,7 +72,8 @@ static void ask(void)
                                         .mint = 13,
                                         .maxt = 14 };
     const struct labels required = scenario_labels(scenario_option("required"));
-    struct str_pair pair = { required.n ? required.v->name : STR_EMPTY, required.n ? required.v->value : STR_EMPTY };
+    struct str_pair pair = { required.n ? required.v->name : STR_EMPTY,
+                             required.n ? required.v->value : STR_EMPTY };
     const struct remote_read_config c = { .filter_external_labels = !scenario_has("unfiltered"),
                                           .required_matchers = { .v = &pair, .n = required.n } };
     struct matchers ms;
@@ -77,7 +81,8 @@ static void ask(void)
     struct buf out = { 0 };
     struct err err = { 0 };
     assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(1), &ms, NULL, &err));
-    if (read_ask_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")), &ms, &q)) {
+    if (read_ask_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")), &ms,
+                         &q)) {
         read_ask_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
         scenario_say("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
         for (size_t i = 0; i < q.added_count; i++)
@@ -93,15 +98,16 @@ static bool say_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
     struct columns samples = { 0 };
     (void)arg;
     bool ok = chunk_decode(c->encoding, c->bytes, INT64_MIN, INT64_MAX, &samples, err);
-    scenario_say("  chunk %lld..%lld: %zu floats, %zu histograms", (long long)c->mint, (long long)c->maxt, samples.n,
-                 samples.hn);
+    scenario_say("  chunk %lld..%lld: %zu floats, %zu histograms", (long long)c->mint,
+                 (long long)c->maxt, samples.n, samples.hn);
     columns_deinit(&samples);
     return ok;
 }
 
 static void say_series(struct series *s)
 {
-    const int64_t mint = scenario_number("from", INT64_MIN), maxt = scenario_number("to", INT64_MAX);
+    const int64_t mint = scenario_number("from", INT64_MIN),
+                  maxt = scenario_number("to", INT64_MAX);
     struct columns c = { 0 };
     struct err err = { 0 };
     if (scenario_has("behind")) /* a sample of another source */
@@ -132,14 +138,17 @@ static void read_answer(void)
     struct str added = scenario_option("added");
     const struct read_ask q = { .added = &added, .added_count = added.n > 0 };
     const bool given = scenario_more().n, framed = given ? scenario_has("frames") : w.streamed;
-    struct str body = !given ? w.served : framed && !scenario_has("raw") ? frames() : pb_of_text(scenario_more());
+    struct str body = !given                           ? w.served
+                      : framed && !scenario_has("raw") ? frames()
+                                                       : pb_of_text(scenario_more());
     struct series_set *set;
     struct series *s;
     struct err err = { 0 };
     size_t n = 0;
     if (scenario_has("twice"))
         body = arena_concat(scenario_arena(), (struct str[]){ body, body }, 2);
-    if (framed ? !read_answer_frames(scenario_arena(), body, &q, (uint64_t)scenario_number("most", 1000), &set, &err)
+    if (framed ? !read_answer_frames(scenario_arena(), body, &q,
+                                     (uint64_t)scenario_number("most", 1000), &set, &err)
                : !read_answer_samples(scenario_arena(), body, &q, &set, &err)) {
         scenario_say_err(&err);
         return;
@@ -159,7 +168,8 @@ static void begin(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "serve", serve },         { "ask", ask }, { "read", read_answer }, { "series", spy_store_series },
+        { "serve", serve },         { "ask", ask },
+        { "read", read_answer },    { "series", spy_store_series },
         { "store", spy_store_set }, { 0 },
     };
     static const char *const paths[] = { "tests/unit/remote/read.scn", NULL };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "remote/histogram.h"
 #include "remote/receive.h"
@@ -162,7 +162,8 @@ static void finer_histograms_are_lowered_and_families_are_described(void **state
     struct series_set *set;
     struct series *s;
     struct columns c = { 0 };
-    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err) && series_set_next(set, &s, &err));
+    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err) &&
+                series_set_next(set, &s, &err));
     assert_true(series_read(s, 0, INT64_MAX, &c, &err));
     assert_int_equal(c.hn, 1);
     assert_int_equal(c.h[0]->schema, HISTOGRAM_SCHEMA_MAX);
@@ -192,9 +193,12 @@ static void a_family_describes_only_series_that_its_type_has(void **state)
         enum series_type type;
         bool described;
     } cases[] = {
-        { "alloc_bytes_total", "alloc_bytes", SERIES_GAUGE, false }, { "jobs_count", "jobs", SERIES_COUNTER, false },
-        { "sent_total", "sent", SERIES_COUNTER, true },              { "sent_total", "sent_total", SERIES_COUNTER, true },
-        { "build_info", "build", SERIES_INFO, true },                { "took_count", "took", SERIES_SUMMARY, true },
+        { "alloc_bytes_total", "alloc_bytes", SERIES_GAUGE, false },
+        { "jobs_count", "jobs", SERIES_COUNTER, false },
+        { "sent_total", "sent", SERIES_COUNTER, true },
+        { "sent_total", "sent_total", SERIES_COUNTER, true },
+        { "build_info", "build", SERIES_INFO, true },
+        { "took_count", "took", SERIES_SUMMARY, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct storage *st = memory_storage_new();
@@ -253,7 +257,8 @@ static void what_can_be_kept_of_version_two_is_kept_and_the_rest_is_told(void **
         assert_int_equal(answer.status, 400);
         assert_int_equal(answer.written[WRITE_SAMPLES], 1);
         assert_true(str_contains(answer.text, STR("outside of symbols table")));
-        assert_true(str_contains(answer.text, STR("out of order sample for series {__name__=\"a\"}")));
+        assert_true(
+            str_contains(answer.text, STR("out of order sample for series {__name__=\"a\"}")));
         buf_deinit(&m);
     }
     assert_int_equal(series_count(st), 1);
@@ -307,7 +312,8 @@ static void an_exemplar_outlives_the_sample_beside_it(void **state)
     struct exemplar_series *found;
     struct err err = { 0 };
     size_t n;
-    assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err) && querier_exemplars(q, &(struct matchers){ 0 }, 1, &found, &n, &err));
+    assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err) &&
+                querier_exemplars(q, &(struct matchers){ 0 }, 1, &found, &n, &err));
     assert_true(n == 1 && str_eq(labels_get(found->v[0].labels, STR("a")), STR("a")));
     querier_close(q);
     arena_deinit(&a);
@@ -316,7 +322,8 @@ static void an_exemplar_outlives_the_sample_beside_it(void **state)
 
 static struct storage *behind;
 
-static bool appender_behind(struct storage *st, const struct append_options *o, struct appender **a, struct err *err)
+static bool appender_behind(struct storage *st, const struct append_options *o, struct appender **a,
+                            struct err *err)
 {
     (void)st;
     return storage_appender(behind, o, a, err);
@@ -357,7 +364,8 @@ static void the_start_of_a_counter_is_a_zero_once(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
-    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .seed = 7, .start_zeros = true });
+    struct receiver *r =
+        receiver_new(&(struct receiver_options){ .storage = st, .seed = 7, .start_zeros = true });
     struct write_answer answer;
     struct columns c = { 0 };
     struct querier *q;
@@ -385,8 +393,10 @@ static void the_start_of_a_counter_is_a_zero_once(void **state)
         assert_true(answer.status == 204 && answer.written[WRITE_SAMPLES] == 1);
         buf_deinit(&m);
     }
-    assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err) && querier_select(q, &all, NULL, &set, &err));
-    assert_true(series_set_next(set, &series, &err) && series && series_read(series, 0, INT64_MAX, &c, &err));
+    assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err) &&
+                querier_select(q, &all, NULL, &set, &err));
+    assert_true(series_set_next(set, &series, &err) && series &&
+                series_read(series, 0, INT64_MAX, &c, &err));
     assert_true(c.n == 4 && c.t[0] == NOW - 1000 && c.v[0] == 0 && c.v[1] == 5);
     columns_deinit(&c);
     querier_close(q);
@@ -396,7 +406,8 @@ static void the_start_of_a_counter_is_a_zero_once(void **state)
 }
 
 /* Whom *arg names is elected, by this node or another. */
-static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *v)
+static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
+                  struct write_verdict *v)
 {
     const struct str *elected = arg;
     (void)cluster;
@@ -428,8 +439,11 @@ static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
     static const struct str replica = STR_INIT("__replica__");
     struct str elected = STR("a");
     struct storage *st = memory_storage_new();
-    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .elect = elect, .elect_arg = &elected,
-                                                                  .cluster_label = STR("cluster"), .replica_labels = { &replica, 1 },
+    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st,
+                                                                  .elect = elect,
+                                                                  .elect_arg = &elected,
+                                                                  .cluster_label = STR("cluster"),
+                                                                  .replica_labels = { &replica, 1 },
                                                                   .refused_keep_ms = 1000 });
     struct arena a;
     struct querier *q;
@@ -447,7 +461,8 @@ static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
     assert_int_equal(push_as(r, "b", NOW - 10), 204);
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err));
-    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err) && series_set_next(set, &s, &err));
+    assert_true(querier_select(q, &(struct matchers){ &name, 1 }, NULL, &set, &err) &&
+                series_set_next(set, &s, &err));
     assert_int_equal(s->labels.n, 2);
     assert_true(series_read(s, 0, INT64_MAX, &c, &err));
     assert_int_equal(c.n, 4);

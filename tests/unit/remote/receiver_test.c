@@ -16,7 +16,8 @@ static struct {
     wall_ms now;
 } w;
 
-static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *v)
+static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
+                  struct write_verdict *v)
 {
     (void)arg;
     assert_int_equal(now, w.now);
@@ -44,16 +45,17 @@ static void receiver(void)
     static const struct str replicas[] = { STR_INIT("__replica__"), STR_INIT("replica") };
     free_receiver();
     w.registry = metric_registry_new();
-    w.receiver = receiver_new(&(struct receiver_options){ .storage = w.store,
-                                                          .registry = w.registry,
-                                                          .seed = 7,
-                                                          .type_and_unit = scenario_has("type-and-unit"),
-                                                          .start_zeros = scenario_has("start-zeros"),
-                                                          .is_on_disk = is_on_disk,
-                                                          .elect = scenario_has("pairs") ? elect : NULL,
-                                                          .refused_keep_ms = scenario_span("keep", 0),
-                                                          .cluster_label = STR("cluster"),
-                                                          .replica_labels = { replicas, ARRAY_LEN(replicas) } });
+    w.receiver = receiver_new(
+        &(struct receiver_options){ .storage = w.store,
+                                    .registry = w.registry,
+                                    .seed = 7,
+                                    .type_and_unit = scenario_has("type-and-unit"),
+                                    .start_zeros = scenario_has("start-zeros"),
+                                    .is_on_disk = is_on_disk,
+                                    .elect = scenario_has("pairs") ? elect : NULL,
+                                    .refused_keep_ms = scenario_span("keep", 0),
+                                    .cluster_label = STR("cluster"),
+                                    .replica_labels = { replicas, ARRAY_LEN(replicas) } });
 }
 
 /* elected [REPLICA]: of every cluster */
@@ -81,7 +83,8 @@ static void counters(void)
 static void say_answer(const struct write_answer *a)
 {
     scenario_say("%d: %llu samples, %llu histograms, %llu exemplars", a->status,
-                 (unsigned long long)a->written[WRITE_SAMPLES], (unsigned long long)a->written[WRITE_HISTOGRAMS],
+                 (unsigned long long)a->written[WRITE_SAMPLES],
+                 (unsigned long long)a->written[WRITE_HISTOGRAMS],
                  (unsigned long long)a->written[WRITE_EXEMPLARS]);
     if (a->text.n > 1000)
         scenario_say("%zu bytes, the last: %s", a->text.n, str_from(a->text, a->text.n - 20).p);
@@ -101,8 +104,8 @@ static void write_request(void)
 {
     struct write_answer answer;
     struct str m = message();
-    receiver_write(w.receiver, str_eq(scenario_word(0), STR("v1")) ? WRITE_V1 : WRITE_V2, scenario_arena(), m, w.now,
-                   &answer);
+    receiver_write(w.receiver, str_eq(scenario_word(0), STR("v1")) ? WRITE_V1 : WRITE_V2,
+                   scenario_arena(), m, w.now, &answer);
     say_answer(&answer);
     mem_free((void *)(uintptr_t)m.p);
 }
@@ -111,18 +114,20 @@ static void write_request(void)
 static void otlp(void)
 {
     const struct str listed = scenario_option("list");
-    const struct otlp_config config = { .translation =
-                                            scenario_has("as-is") ? OTLP_NO_TRANSLATION : OTLP_UNDERSCORE_WITH_SUFFIXES,
-                                        .promote_all_resource_attributes = scenario_has("promote-all"),
-                                        .keep_identifying_resource_attributes = scenario_has("keep-identifying"),
-                                        .convert_histograms_to_nhcb = scenario_has("nhcb"),
-                                        .promote_scope_metadata = scenario_has("scope"),
-                                        .promote_resource_attributes = { &listed, listed.n > 0 },
-                                        .ignore_resource_attributes = { &listed, listed.n > 0 } };
+    const struct otlp_config config = {
+        .translation = scenario_has("as-is") ? OTLP_NO_TRANSLATION : OTLP_UNDERSCORE_WITH_SUFFIXES,
+        .promote_all_resource_attributes = scenario_has("promote-all"),
+        .keep_identifying_resource_attributes = scenario_has("keep-identifying"),
+        .convert_histograms_to_nhcb = scenario_has("nhcb"),
+        .promote_scope_metadata = scenario_has("scope"),
+        .promote_resource_attributes = { &listed, listed.n > 0 },
+        .ignore_resource_attributes = { &listed, listed.n > 0 }
+    };
     const struct otlp_settings s = { &config, scenario_span("lookback", 0), scenario_has("delta"),
                                      scenario_has("type-and-unit") };
     struct write_answer answer;
-    receiver_write_otlp(w.receiver, &s, scenario_arena(), pb_of_text(scenario_more()), w.now, &answer);
+    receiver_write_otlp(w.receiver, &s, scenario_arena(), pb_of_text(scenario_more()), w.now,
+                        &answer);
     say_answer(&answer);
 }
 
@@ -141,9 +146,12 @@ static void json(void)
 /* metric NAME [UNIT] [--counter] [--gauge]: its name by each strategy that changes names, and its unit */
 static void metric_name(void)
 {
-    const enum otlp_kind kind = scenario_has("counter") ? OTLP_COUNTER : scenario_has("gauge") ? OTLP_GAUGE : OTLP_SUM;
+    const enum otlp_kind kind = scenario_has("counter") ? OTLP_COUNTER
+                                : scenario_has("gauge") ? OTLP_GAUGE
+                                                        : OTLP_SUM;
     struct buf b = { 0 };
-    for (enum otlp_translation how = OTLP_UNDERSCORE_WITH_SUFFIXES; how < OTLP_NO_TRANSLATION; how++) {
+    for (enum otlp_translation how = OTLP_UNDERSCORE_WITH_SUFFIXES; how < OTLP_NO_TRANSLATION;
+         how++) {
         struct err err = { 0 };
         if (!otlp_metric_name(&b, how, scenario_word(1), scenario_word(2), kind, &err))
             buf_printf(&b, "(%s)", err.text);
@@ -194,6 +202,7 @@ int main(void)
         { "label", label_name },    { "series", spy_store_series },
         { "store", spy_store_set }, { 0 },
     };
-    static const char *const paths[] = { "tests/unit/remote/write.scn", "tests/unit/remote/otlp.scn", NULL };
+    static const char *const paths[] = { "tests/unit/remote/write.scn",
+                                         "tests/unit/remote/otlp.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

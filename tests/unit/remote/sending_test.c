@@ -28,11 +28,13 @@ static struct out_series *series_of(uint64_t ref)
 /* series REF LABELS [--segment=] [--help=]: as the log tells it */
 static void series(void)
 {
-    series_table_put(&w.table, &(struct tail_series){ number(1), scenario_labels(scenario_word(2)) },
+    series_table_put(&w.table,
+                     &(struct tail_series){ number(1), scenario_labels(scenario_word(2)) },
                      (uint32_t)scenario_number("segment", 1));
     if (scenario_has("help"))
         series_table_describe(
-            &w.table, &(struct tail_metadata){ number(1), { SERIES_COUNTER, STR("bytes"), scenario_option("help") } });
+            &w.table, &(struct tail_metadata){
+                          number(1), { SERIES_COUNTER, STR("bytes"), scenario_option("help") } });
 }
 
 /* families NAME=HELP..: gauges, as the targets tell them */
@@ -53,7 +55,9 @@ static void floats(void)
     struct tail_sample v[8];
     size_t n = 0;
     for (; scenario_word(n + 2).n; n++)
-        v[n] = (struct tail_sample){ .ref = number(n + 2), .t = (int64_t)number(1), .v = (double)n + 1 };
+        v[n] = (struct tail_sample){ .ref = number(n + 2),
+                                     .t = (int64_t)number(1),
+                                     .v = (double)n + 1 };
     v[n - 1].t = scenario_number("last", v[n - 1].t);
     out_batch_float(w.batch, series_of(v->ref), v->t, v->v);
     size_t taken = 1 + out_batch_floats(w.batch, &w.table, v + 1, n - 1, v->t);
@@ -68,20 +72,30 @@ static void histogram(void)
     static const double bound = 0.5;
     static int64_t deltas[] = { 3, -1 };
     static double buckets[] = { 3.5, 2.5 };
-    const struct int_histogram h = { RESET_NO, 1, 0.25, 4, 9, 7.5, { spans, 2, deltas, 2 }, { spans + 1, 1, deltas, 1 },
-                                     &bound,   1 };
-    const struct float_histogram fh = {
-        RESET_GAUGE, -2, 0.25, 4.5, 9.5, 7.5, { spans, 2, buckets, 2 }, { spans + 1, 1, buckets, 1 }, &bound, 1
+    const struct int_histogram h = {
+        RESET_NO, 1, 0.25, 4, 9, 7.5, { spans, 2, deltas, 2 }, { spans + 1, 1, deltas, 1 },
+        &bound,   1
     };
-    out_batch_histogram(w.batch, series_of(number(2)), (int64_t)number(1), scenario_has("float") ? NULL : &h,
-                        scenario_has("float") ? &fh : NULL);
+    const struct float_histogram fh = { RESET_GAUGE,
+                                        -2,
+                                        0.25,
+                                        4.5,
+                                        9.5,
+                                        7.5,
+                                        { spans, 2, buckets, 2 },
+                                        { spans + 1, 1, buckets, 1 },
+                                        &bound,
+                                        1 };
+    out_batch_histogram(w.batch, series_of(number(2)), (int64_t)number(1),
+                        scenario_has("float") ? NULL : &h, scenario_has("float") ? &fh : NULL);
 }
 
 /* exemplar TIME REF LABELS [--late] */
 static void exemplar(void)
 {
     struct buf b = { 0 };
-    out_exemplar_write(&b, &(struct exemplar){ scenario_labels(scenario_word(3)), 0.5, (int64_t)number(1), true });
+    out_exemplar_write(
+        &b, &(struct exemplar){ scenario_labels(scenario_word(3)), 0.5, (int64_t)number(1), true });
     if (scenario_has("late")) {
         series_table_set_late(&w.table, series_of(number(2)), &b);
         scenario_say("waits: %s", pb_as_text(series_table_late(&w.table, series_of(number(2)))));
@@ -94,7 +108,8 @@ static void exemplar(void)
 static const char *show_counts(const struct out_counts *c)
 {
     return arena_printf(scenario_arena(), "%llu/%llu/%llu", (unsigned long long)c->of[OUT_FLOAT],
-                        (unsigned long long)c->of[OUT_HISTOGRAM], (unsigned long long)c->of[OUT_EXEMPLAR])
+                        (unsigned long long)c->of[OUT_HISTOGRAM],
+                        (unsigned long long)c->of[OUT_EXEMPLAR])
         .p;
 }
 
@@ -108,12 +123,13 @@ static void write_message(void)
     struct buf packed = { 0 }, plain = { 0 };
     struct err err = { 0 };
     buf_c(&packed, "left from before");
-    (str_eq(scenario_word(0), STR("v1")) ? message_write_v1 : message_write_v2)(&w.writer, &q, &packed, &r);
+    (str_eq(scenario_word(0), STR("v1")) ? message_write_v1 : message_write_v2)(&w.writer, &q,
+                                                                                &packed, &r);
     assert_true(snappy_decode(buf_view(&packed), SIZE_MAX, &plain, &err));
     scenario_say("%s", pb_as_text(buf_view(&plain)));
-    scenario_say("%s of %zu samples in %lld..%lld, too old %s%s", show_counts(&r.sent), w.batch->samples,
-                 (long long)r.lowest, (long long)r.highest, show_counts(&r.too_old),
-                 w.families.missed ? "; a family is missed" : "");
+    scenario_say("%s of %zu samples in %lld..%lld, too old %s%s", show_counts(&r.sent),
+                 w.batch->samples, (long long)r.lowest, (long long)r.highest,
+                 show_counts(&r.too_old), w.families.missed ? "; a family is missed" : "");
     buf_deinit(&packed);
     buf_deinit(&plain);
 }

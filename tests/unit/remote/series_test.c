@@ -1,9 +1,9 @@
 /* remote/send: series as a far end is told them, and what they mean. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "remote/send/batch_int.h"
@@ -15,7 +15,8 @@ static struct tail_series series_of(uint64_t ref, struct label *v, size_t n)
     return (struct tail_series){ ref, { v, n } };
 }
 
-static struct str value_of(const struct symtab *texts, const struct out_series *s, struct str wanted)
+static struct str value_of(const struct symtab *texts, const struct out_series *s,
+                           struct str wanted)
 {
     for (size_t i = 0; i < s->labels_count; i++) {
         struct str name, value;
@@ -33,10 +34,16 @@ static void external_labels_stand_back_and_relabeling_decides(void **state)
     struct err err = { 0 };
     bool dropped;
     struct str source = STR("job");
-    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .regex_text = STR("no"), .has_regex = true,
-                                 .action_text = STR("drop"), .has_action = true };
+    struct relabel_rule rule = { .source_labels = &source,
+                                 .source_labels_count = 1,
+                                 .regex_text = STR("no"),
+                                 .has_regex = true,
+                                 .action_text = STR("drop"),
+                                 .has_action = true };
     struct label external[] = { { STR("region"), STR("eu") }, { STR("replica"), STR("r1") } };
-    struct label kept[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("yes") }, { STR("region"), STR("own") } };
+    struct label kept[] = { { STR("__name__"), STR("up") },
+                            { STR("job"), STR("yes") },
+                            { STR("region"), STR("own") } };
     struct label gone[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("no") } };
     (void)state;
     assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
@@ -147,7 +154,8 @@ static void a_run_of_floats_ends_at_what_needs_a_closer_look(void **state)
     symtab_free(texts);
 }
 
-static struct out_series *tell(struct series_table *t, uint64_t ref, const char *name, uint32_t segment)
+static struct out_series *tell(struct series_table *t, uint64_t ref, const char *name,
+                               uint32_t segment)
 {
     struct label l = { STR("n"), str_c(name) };
     const struct tail_series told = series_of(ref, &l, l.value.n > 0);
@@ -158,7 +166,8 @@ static struct out_series *tell(struct series_table *t, uint64_t ref, const char 
     return s;
 }
 
-static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut(void **state)
+static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut(
+    void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -167,7 +176,8 @@ static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_
     series_table_init(&t, texts);
     struct out_series *last_ref = tell(&t, UINT64_MAX, "z", 2), *first = tell(&t, 0, "a", 1);
     assert_ptr_equal(tell(&t, 0, "a", 1), first);
-    assert_int_equal(first->hash, labels_fingerprint((struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
+    assert_int_equal(first->hash, labels_fingerprint(
+                                      (struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
     assert_int_equal(out_series_name(texts, first).n, 0);
     for (int i = 0; i < 3 * SERIES_PAGE; i++)
         tell(&t, 0, i % 2 ? "a" : "b", 1);
@@ -216,7 +226,8 @@ static void any_of_type_unit_and_help_is_metadata(void **state)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         series_table_describe(&t, &(struct tail_metadata){ 1, rows[i] });
         const struct series_metadata m = out_metadata_of(texts, s->metadata);
-        assert_true(m.type == rows[i].type && str_eq(m.unit, rows[i].unit) && str_eq(m.help, rows[i].help));
+        assert_true(m.type == rows[i].type && str_eq(m.unit, rows[i].unit) &&
+                    str_eq(m.help, rows[i].help));
         assert_int_equal(symtab_count(texts), i < 3 ? 2 : 1);
     }
     assert_int_equal(s->metadata, 0);
@@ -253,7 +264,8 @@ static void a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory(
         out_batch_histogram(b, s, 1, &(struct int_histogram){ 0 }, NULL);
         out_batch_exemplar(b, s, str_of(large, n));
         out_batch_reset(b);
-        assert_true(b->n == 0 && b->samples == 0 && b->histograms == 0 && b->bytes.n == 0 && !b->repeats);
+        assert_true(b->n == 0 && b->samples == 0 && b->histograms == 0 && b->bytes.n == 0 &&
+                    !b->repeats);
         assert_int_equal(b->bytes.capacity > 0, n < sizeof large);
     }
     out_batch_free(b);
@@ -267,7 +279,8 @@ int main(void)
         cmocka_unit_test(a_series_that_waits_outlives_the_cut),
         cmocka_unit_test(a_series_is_described_by_its_family),
         cmocka_unit_test(a_run_of_floats_ends_at_what_needs_a_closer_look),
-        cmocka_unit_test(a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
+        cmocka_unit_test(
+            a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
         cmocka_unit_test(that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it),
         cmocka_unit_test(any_of_type_unit_and_help_is_metadata),
         cmocka_unit_test(generations_of_families_go_round_and_are_never_taken_for_the_log),

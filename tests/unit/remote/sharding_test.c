@@ -1,9 +1,9 @@
 /* remote/send: upstream's rule for how many requests a far end gets at a time. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/compiler.h"
 #include "remote/send/sharding_int.h"
@@ -16,7 +16,9 @@ static size_t choose(struct sharding_view v)
 
 static void shards_follow_what_requests_take(void **state)
 {
-    const struct sharding_view steady = { .shards = 1, .min = 1, .max = 50, .in = 10000, .sent = 10000, .busy = 1 };
+    const struct sharding_view steady = {
+        .shards = 1, .min = 1, .max = 50, .in = 10000, .sent = 10000, .busy = 1
+    };
     struct sharding_view v = steady;
     (void)state;
     assert_int_equal(choose(v), 1);
@@ -35,7 +37,9 @@ static void shards_follow_what_requests_take(void **state)
 
 static void small_changes_and_those_that_are_behind_keep_their_number(void **state)
 {
-    struct sharding_view v = { .shards = 10, .min = 1, .max = 50, .in = 1000, .sent = 1000, .busy = 12 };
+    struct sharding_view v = {
+        .shards = 10, .min = 1, .max = 50, .in = 1000, .sent = 1000, .busy = 12
+    };
     (void)state;
     assert_int_equal(choose(v), 10);
     v.busy = 1;
@@ -63,19 +67,27 @@ static void tolerance_and_limits_have_their_exact_edges(void **state)
         double busy, behind_s;
         size_t chosen;
     } rows[] = {
-        { 1, 50, 6, 0, 6 },    { 1, 50, 6.5, 0, 10 }, { 1, 50, 13, 0, 10 }, { 1, 50, 13.5, 0, 14 }, { 1, 50, 2, 10, 3 },
-        { 1, 50, 2, 10.5, 10 }, { 1, 50, 10, 20, 20 }, { 4, 50, 1, 0, 4 },   { 1, 15, 16, 0, 15 },
+        { 1, 50, 6, 0, 6 },     { 1, 50, 6.5, 0, 10 }, { 1, 50, 13, 0, 10 },
+        { 1, 50, 13.5, 0, 14 }, { 1, 50, 2, 10, 3 },   { 1, 50, 2, 10.5, 10 },
+        { 1, 50, 10, 20, 20 },  { 4, 50, 1, 0, 4 },    { 1, 15, 16, 0, 15 },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        assert_int_equal(choose((struct sharding_view){ .shards = 10, .min = rows[i].min, .max = rows[i].max, .in = 0.5,
-                                                        .sent = 0.5, .busy = rows[i].busy, .behind_s = rows[i].behind_s }),
+        assert_int_equal(choose((struct sharding_view){ .shards = 10,
+                                                        .min = rows[i].min,
+                                                        .max = rows[i].max,
+                                                        .in = 0.5,
+                                                        .sent = 0.5,
+                                                        .busy = rows[i].busy,
+                                                        .behind_s = rows[i].behind_s }),
                          rows[i].chosen);
 }
 
 static void what_is_wanted_is_told_as_it_was_calculated(void **state)
 {
-    struct sharding_view v = { .shards = 1, .min = 1, .max = 2, .in = 8, .dropped = 6, .busy = 1.25, .behind_s = 20 };
+    struct sharding_view v = {
+        .shards = 1, .min = 1, .max = 2, .in = 8, .dropped = 6, .busy = 1.25, .behind_s = 20
+    };
     double wanted = -1;
     (void)state;
     assert_true(sharding_choose(&v, &wanted) == 1 && wanted == -1);

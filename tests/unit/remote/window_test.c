@@ -12,14 +12,17 @@
 /* "cr1": cluster, replica, and what tells the request from others. */
 static void add(struct refused_window *w, const char *request, wall_ms now)
 {
-    refused_window_add(w, str_of(request, 1), str_of(request + 1, 1), WRITE_V2, str_c(request + 2), now);
+    refused_window_add(w, str_of(request, 1), str_of(request + 1, 1), WRITE_V2, str_c(request + 2),
+                       now);
 }
 
-static void assert_taken(struct refused_window *w, const char *sender, wall_ms now, const char *wanted)
+static void assert_taken(struct refused_window *w, const char *sender, wall_ms now,
+                         const char *wanted)
 {
     struct buf all = { 0 };
     struct err err;
-    struct kept_request *k = refused_window_take(w, str_of(sender, 1), str_of(sender + 1, 1), now), *next;
+    struct kept_request *k = refused_window_take(w, str_of(sender, 1), str_of(sender + 1, 1), now),
+                        *next;
     for (; k; k = next) {
         next = k->next;
         assert_true(k->version == WRITE_V2 && snappy_decode(k->packed, 99, &all, &err));
@@ -34,7 +37,8 @@ static void who_has_sent_nothing_lately_takes_nothing_from_its_rivals(void **sta
     struct refused_window w;
     (void)state;
     refused_window_init(&w, 10);
-    add(&w, "ca1", 0), add(&w, "cb2", 0), add(&w, "cb3", 1), add(&w, "da4", 1), add(&w, "cb5", 1), add(&w, "cc6", 1);
+    add(&w, "ca1", 0), add(&w, "cb2", 0), add(&w, "cb3", 1), add(&w, "da4", 1), add(&w, "cb5", 1),
+        add(&w, "cc6", 1);
     assert_taken(&w, "ca", 11, "");
     assert_taken(&w, "cb", 11, "35");
     add(&w, "ca7", 11);

@@ -1,16 +1,17 @@
 /* rules/api_groups: replicas come to have the same groups, whoever was told what. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "rules/api_groups.h"
 
 #define NOW INT64_C(1700000000000)
 #define DAY (INT64_C(24) * 3600 * 1000)
 
-static void set(struct api_groups *g, const char *space, const char *name, const char *text, wall_ms at)
+static void set(struct api_groups *g, const char *space, const char *name, const char *text,
+                wall_ms at)
 {
     struct buf news = { 0 };
     struct err err;
@@ -44,7 +45,8 @@ static void agree(struct api_groups *x, struct api_groups *y, wall_ms at)
     assert_int_equal(talk(x, y, at), 1); /* a summary, and no answer */
 }
 
-static void expect(const struct api_groups *g, const char *space, const char *name, const char *text)
+static void expect(const struct api_groups *g, const char *space, const char *name,
+                   const char *text)
 {
     const struct api_group *x = api_groups_get(g, str_c(space), str_c(name));
     assert_true(text ? x && str_eq(x->text, str_c(text)) : !x);
@@ -120,7 +122,8 @@ static void a_namespace_is_one_file(void **state)
     assert_true(api_groups_unsaved(&x, &space));
     assert_false(api_groups_unsaved(&x, &space));
     assert_true(api_groups_write_yaml(&x, STR("a b/c"), STR("groups"), &out));
-    assert_true(str_eq(buf_view(&out), STR("\"groups\":\n- name: \"1\"\n  rules:\n  - expr: |-\n      a\n\n      b\n- name: \"2\"\n  rules: []\n")));
+    assert_true(str_eq(buf_view(&out), STR("\"groups\":\n- name: \"1\"\n  rules:\n  - expr: |-\n   "
+                                           "   a\n\n      b\n- name: \"2\"\n  rules: []\n")));
     buf_reset(&out);
     assert_false(api_groups_write_yaml(&x, STR("a"), STR("groups"), &out));
     api_groups_file_name(STR("a b/../c-1_"), &out);
@@ -138,11 +141,13 @@ static void names_and_clocks_that_cannot_be_are_refused(void **state)
     assert_false(api_groups_set(&x, STR("s"), STR_EMPTY, STR("a"), NOW, &news, &err));
     char name[300];
     memset(name, 'n', sizeof name);
-    assert_false(api_groups_set(&x, str_of(name, sizeof name), STR("g"), STR("a"), NOW, &news, &err));
+    assert_false(
+        api_groups_set(&x, str_of(name, sizeof name), STR("g"), STR("a"), NOW, &news, &err));
     assert_int_equal(news.n, 0);
     assert_true(api_groups_set(&far, STR("s"), STR("g"), STR("a"), NOW + 400 * DAY, &news, &err));
     assert_true(api_groups_hear(&x, buf_view(&news), NOW, &answer, &err));
-    assert_true(api_groups_hear(&x, STR("\21\12\1s\22\1g\30\x80\x80\x80\x80\x80\x80\x80\x80\x80\1"), NOW, &answer, &err)); /* deleted at INT64_MIN */
+    assert_true(api_groups_hear(&x, STR("\21\12\1s\22\1g\30\x80\x80\x80\x80\x80\x80\x80\x80\x80\1"),
+                                NOW, &answer, &err)); /* deleted at INT64_MIN */
     assert_int_equal(x.n, 0);
     assert_false(api_groups_hear(&x, str_of(news.p, news.n - 1), NOW, &answer, &err));
     buf_deinit(&news);
@@ -164,17 +169,23 @@ static const char *refusal(struct api_groups *g, struct str space, struct str na
 
 static void each_limit_may_be_reached_and_not_passed(void **state)
 {
-    static const char too_many[] = "there are too many groups (at most 10000, of 67108864 bytes together)";
+    static const char too_many[] =
+        "there are too many groups (at most 10000, of 67108864 bytes together)";
     struct api_groups g = { 0 };
     struct buf x = { 0 };
     (void)state;
     buf_fill(&x, 'x', API_GROUP_BYTES_MAX + 1);
-    assert_string_equal(refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), str_of(x.p, API_GROUP_BYTES_MAX)), "");
-    assert_string_equal(refusal(&g, str_of(x.p, 241), STR("g"), STR("t")), "the name of the namespace is too long");
-    assert_string_equal(refusal(&g, STR("s"), str_of(x.p, 1025), STR("t")), "the name of the group is too long");
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), buf_view(&x)), "a group may have 1048576 bytes");
+    assert_string_equal(
+        refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), str_of(x.p, API_GROUP_BYTES_MAX)), "");
+    assert_string_equal(refusal(&g, str_of(x.p, 241), STR("g"), STR("t")),
+                        "the name of the namespace is too long");
+    assert_string_equal(refusal(&g, STR("s"), str_of(x.p, 1025), STR("t")),
+                        "the name of the group is too long");
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), buf_view(&x)),
+                        "a group may have 1048576 bytes");
     assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("\xff")), "a group must be UTF-8");
-    assert_string_equal(refusal(&g, STR_EMPTY, STR("g"), STR("t")), "a namespace and a group must have names");
+    assert_string_equal(refusal(&g, STR_EMPTY, STR("g"), STR("t")),
+                        "a namespace and a group must have names");
     assert_string_equal(refusal(&g, STR("\xff"), STR("g"), STR("t")),
                         "the names of a namespace and a group must be UTF-8");
     assert_string_equal(refusal(&g, STR("s"), STR("\xff"), STR("t")),
@@ -189,7 +200,8 @@ static void each_limit_may_be_reached_and_not_passed(void **state)
     for (int i = 0; i <= API_GROUPS_MAX; i++) {
         buf_reset(&x);
         buf_printf(&x, "%05d", i);
-        assert_string_equal(refusal(&g, STR("s"), buf_view(&x), STR("t")), i < API_GROUPS_MAX ? "" : too_many);
+        assert_string_equal(refusal(&g, STR("s"), buf_view(&x), STR("t")),
+                            i < API_GROUPS_MAX ? "" : too_many);
     }
     assert_string_equal(refusal(&g, STR("s"), STR("00000"), STR("changed")), "");
     api_groups_deinit(&g);
@@ -278,7 +290,8 @@ static void what_is_heard_again_changes_nothing(void **state)
         assert_true(api_groups_hear(&y, buf_view(&file), NOW, &answer, &err));
         assert_int_equal(api_groups_unsaved(&y, &space), i == 0);
     }
-    assert_true(api_groups_hear(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &answer, &err)); /* without a time */
+    assert_true(
+        api_groups_hear(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &answer, &err)); /* without a time */
     assert_int_equal(y.n, 1);
     set(&y, "s", "first", "0\n", 1 - NOW); /* in the same millisecond, and it would lose a tie */
     assert_int_equal(y.v[0]->at, 2);

@@ -1,15 +1,16 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "rules/rules.h"
 #include "storage/memory.h"
 
 struct order {
-    struct buf text; /* "[b a] c d": in brackets what was offered together, in the order of its evaluation */
+    struct buf
+        text; /* "[b a] c d": in brackets what was offered together, in the order of its evaluation */
 };
 
 static void last_first(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
@@ -34,9 +35,13 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
     struct order o = { 0 };
     struct err err;
     struct storage *st = memory_storage_new();
-    struct rule_group *g = rule_group_new(&(struct rule_group_spec){ .name = STR("g"), .interval_ms = 1000, .rules = rules,
-                                                                      .rules_count = n }, &err);
-    const struct rule_world w = { .storage = st, .arg = &o, .query_begins = note, .side_by_side = last_first };
+    struct rule_group *g = rule_group_new(
+        &(struct rule_group_spec){
+            .name = STR("g"), .interval_ms = 1000, .rules = rules, .rules_count = n },
+        &err);
+    const struct rule_world w = {
+        .storage = st, .arg = &o, .query_begins = note, .side_by_side = last_first
+    };
     assert_non_null(g);
     rule_group_evaluate(g, &w, &(struct rule_turn){ .at = 0, .now = 0 });
     assert_string_equal(o.text.p, want);
@@ -50,14 +55,16 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
 static void only_what_is_independent_runs_side_by_side(void **state)
 {
     (void)state;
-    const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "a"), RECORD("c", "b"), RECORD("d", "y"), RECORD("e", "a + c") };
+    const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "a"), RECORD("c", "b"),
+                                       RECORD("d", "y"), RECORD("e", "a + c") };
     check(rules, 5, "[y;x;]a;b;[a + c;]");
 }
 
 static void rules_that_look_at_alerts_wait_for_them(void **state)
 {
     (void)state;
-    const struct rule_spec rules[] = { ALERT("One", "x"), ALERT("Two", "y"), ALERT("Sum", "ALERTS{alertname=\"One\"}") };
+    const struct rule_spec rules[] = { ALERT("One", "x"), ALERT("Two", "y"),
+                                       ALERT("Sum", "ALERTS{alertname=\"One\"}") };
     check(rules, 3, "[y;x;][ALERTS{alertname=\"One\"};]");
 }
 
@@ -71,8 +78,12 @@ static void a_selector_without_a_name_may_read_anything(void **state)
 static void a_rule_waits_only_for_the_alerts_that_it_may_select(void **state)
 {
     (void)state;
-    const struct rule_spec rules[] = { ALERT("One", "x"), RECORD("r", "y"), ALERT("Two", "One"), ALERT("Three", "r"),
-                                       RECORD("s", "ALERTS_FOR_STATE{alertname=\"Two\"}"), RECORD("t", "ALERTS{alertname=\"r\"}") };
+    const struct rule_spec rules[] = { ALERT("One", "x"),
+                                       RECORD("r", "y"),
+                                       ALERT("Two", "One"),
+                                       ALERT("Three", "r"),
+                                       RECORD("s", "ALERTS_FOR_STATE{alertname=\"Two\"}"),
+                                       RECORD("t", "ALERTS{alertname=\"r\"}") };
     check(rules, 6, "[ALERTS{alertname=\"r\"};y;x;]One;[ALERTS_FOR_STATE{alertname=\"Two\"};r;]");
     check((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2, "[x;][ALERTS;]");
 }

@@ -24,9 +24,14 @@ static void tell(void *arg, const struct alert_spec *v, size_t n)
 {
     (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_say("tell %s%s %s from %s until %s%s%.*s", a->withdrawn ? "withdrawn " : a->pending ? "pending " : "", scenario_show(a->labels), scenario_show(a->annotations),
+        scenario_say("tell %s%s %s from %s until %s%s%.*s",
+                     a->withdrawn ? "withdrawn "
+                     : a->pending ? "pending "
+                                  : "",
+                     scenario_show(a->labels), scenario_show(a->annotations),
                      show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
-                     show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS), scenario_has("url") ? " " : "",
+                     show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS),
+                     scenario_has("url") ? " " : "",
                      STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
 }
 
@@ -42,11 +47,11 @@ static void report(void *arg, const struct rule_report *r)
 {
     (void)arg;
     if (r->what)
-        scenario_say("%.*s;%.*s[%zu] %.*s: %s: %s", STR_ARG(r->file), STR_ARG(r->group), r->index, STR_ARG(r->rule),
-                     r->what, r->err->text);
+        scenario_say("%.*s;%.*s[%zu] %.*s: %s: %s", STR_ARG(r->file), STR_ARG(r->group), r->index,
+                     STR_ARG(r->rule), r->what, r->err->text);
     else if (scenario_has("queries"))
-        scenario_say("query %zu of %.*s for %lld has ended%s%s", r->begun, STR_ARG(r->query), (long long)r->at,
-                     r->stats ? " with statistics" : "", r->err ? " badly" : "");
+        scenario_say("query %zu of %.*s for %lld has ended%s%s", r->begun, STR_ARG(r->query),
+                     (long long)r->at, r->stats ? " with statistics" : "", r->err ? " badly" : "");
 }
 
 /* Backwards, to show that the order does not matter. */
@@ -59,15 +64,20 @@ static void side_by_side(void *arg, void (*run)(void *ctx, size_t i), void *ctx,
 }
 
 /* Its further lines answer: "BEGINNING-OF-THE-QUERY LABELS VALUE". */
-static bool ask(void *arg, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err)
+static bool ask(void *arg, struct arena *a, const struct rule_question *q,
+                struct rule_elements *out, struct err *err)
 {
     struct rule_element *v = arena_alloc_array(a, 8, sizeof *v);
     (void)arg;
     *out = (struct rule_elements){ v, 0 };
-    scenario_say("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms, q->partial ? ", partly" : "");
-    for (struct str rest = str_trim(scenario_more()), line, begins, labels; rest.n && str_split(&rest, '\n', &line);)
-        if (str_split(&line, ' ', &begins) && str_starts(q->query, begins) && str_split(&line, ' ', &labels))
-            v[out->n++] = (struct rule_element){ scenario_labels(labels), scenario_f64(line), NULL };
+    scenario_say("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms,
+                 q->partial ? ", partly" : "");
+    for (struct str rest = str_trim(scenario_more()), line, begins, labels;
+         rest.n && str_split(&rest, '\n', &line);)
+        if (str_split(&line, ' ', &begins) && str_starts(q->query, begins) &&
+            str_split(&line, ' ', &labels))
+            v[out->n++] =
+                (struct rule_element){ scenario_labels(labels), scenario_f64(line), NULL };
     return !scenario_has("fails") || !str_starts(q->query, scenario_option("fails")) ||
            err_set(err, ERR_UNAVAILABLE, "nobody answers");
 }
@@ -122,21 +132,24 @@ static void retire(void)
 static void say_group(void *arg, const struct rule_group_view *g)
 {
     (void)arg;
-    scenario_say("group evaluated at %s%s", show_time(g->evaluated_at), g->evaluation_s > 0 ? ", which took time" : "");
+    scenario_say("group evaluated at %s%s", show_time(g->evaluated_at),
+                 g->evaluation_s > 0 ? ", which took time" : "");
 }
 
 static void say_rule(void *arg, const struct rule_view *r)
 {
     (void)arg;
-    scenario_say("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health), r->last_error.n ? ", " : "",
-                 STR_ARG(r->last_error));
+    scenario_say("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health),
+                 r->last_error.n ? ", " : "", STR_ARG(r->last_error));
     if (scenario_has("times"))
-        scenario_say("  %.*s, evaluated at %s", STR_ARG(rule_state_text(r->state)), show_time(r->evaluated_at));
+        scenario_say("  %.*s, evaluated at %s", STR_ARG(rule_state_text(r->state)),
+                     show_time(r->evaluated_at));
     for (size_t i = 0; i < r->alerts_count; i++) {
         const struct rule_alert *a = r->alerts[i];
-        scenario_say("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s", scenario_show(a->labels),
-                     scenario_show(a->annotations), STR_ARG(rule_state_text(a->state)), a->value,
-                     show_time(a->active_at), show_time(a->fired_at), show_time(a->keep_firing_since),
+        scenario_say("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s",
+                     scenario_show(a->labels), scenario_show(a->annotations),
+                     STR_ARG(rule_state_text(a->state)), a->value, show_time(a->active_at),
+                     show_time(a->fired_at), show_time(a->keep_firing_since),
                      show_time(a->resolved_at));
     }
 }
@@ -145,7 +158,8 @@ static void say_rule(void *arg, const struct rule_view *r)
 static void state(void)
 {
     rule_group_read(w.groups->v[0],
-                    &(struct rule_reader){ .group = scenario_has("group") ? say_group : NULL, .rule = say_rule });
+                    &(struct rule_reader){ .group = scenario_has("group") ? say_group : NULL,
+                                           .rule = say_rule });
 }
 
 static void counters(void)
@@ -156,7 +170,8 @@ static void counters(void)
 /* check [--legacy] [--group] [--ruler]: a file */
 static void check(void)
 {
-    const struct rule_file_options options = { .names = scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8,
+    const struct rule_file_options options = { .names = scenario_has("legacy") ? NAMES_LEGACY
+                                                                               : NAMES_UTF8,
                                                .is_group = scenario_has("group"),
                                                .of_ruler = scenario_has("ruler") };
     struct rule_file f;
@@ -213,7 +228,8 @@ int main(void)
         { "store", spy_store_set },
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/rules/recording.scn", "tests/unit/rules/alerting.scn",
+    static const char *const paths[] = { "tests/unit/rules/recording.scn",
+                                         "tests/unit/rules/alerting.scn",
                                          "tests/unit/rules/rule_file.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

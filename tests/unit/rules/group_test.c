@@ -1,10 +1,10 @@
 /* What makes a group another one at a reload: its state is only kept as it is while nothing of it differs.
  * And what the templates of a turn may take. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "rules/rules_int.h"
 #include "storage/memory.h"
@@ -23,9 +23,17 @@ static void groups_are_equal_while_nothing_of_them_differs(void **state)
     (void)state;
     struct label a[] = { { STR("a"), STR("1") } }, b[] = { { STR("a"), STR("2") } };
     const struct rule_spec one = { .name = STR("r"), .expr = STR("x") },
-                           two = { .is_alert = true, .name = STR("A"), .expr = STR("y > 1"), .for_ms = 5, .keep_firing_ms = 6,
-                                   .labels = { a, 1 }, .annotations = { a, 1 } };
-    const struct rule_group_spec group = { .file = STR("f"), .name = STR("g"), .interval_ms = 10000, .query_offset_ms = RULE_OFFSET_DEFAULT };
+                           two = { .is_alert = true,
+                                   .name = STR("A"),
+                                   .expr = STR("y > 1"),
+                                   .for_ms = 5,
+                                   .keep_firing_ms = 6,
+                                   .labels = { a, 1 },
+                                   .annotations = { a, 1 } };
+    const struct rule_group_spec group = { .file = STR("f"),
+                                           .name = STR("g"),
+                                           .interval_ms = 10000,
+                                           .query_offset_ms = RULE_OFFSET_DEFAULT };
     enum { RULES = 2, OF_RULE = 7, OF_GROUP = 5 };
     struct rule_spec rules[1 + OF_RULE + OF_GROUP][RULES];
     struct rule_group_spec specs[ARRAY_LEN(rules)];
@@ -36,7 +44,8 @@ static void groups_are_equal_while_nothing_of_them_differs(void **state)
         specs[i].rules = rules[i];
         specs[i].rules_count = RULES;
     }
-    rules[1][1].is_alert = false, rules[1][1].for_ms = rules[1][1].keep_firing_ms = 0, rules[1][1].annotations.n = 0;
+    rules[1][1].is_alert = false, rules[1][1].for_ms = rules[1][1].keep_firing_ms = 0,
+    rules[1][1].annotations.n = 0;
     rules[2][1].name = STR("B");
     rules[3][1].expr = STR("y > 2");
     rules[4][1].for_ms = 6;
@@ -62,7 +71,10 @@ static void groups_are_equal_while_nothing_of_them_differs(void **state)
 static void see(void *arg, const struct rule_view *v)
 {
     struct str text = v->alerts_count ? labels_get(v->alerts[0]->labels, STR("a")) : STR_EMPTY;
-    buf_byte(arg, str_eq(text, STR("ok")) ? 'k' : str_contains(text, STR("too many steps together")) ? 'e' : v->alerts_count ? '?' : '-');
+    buf_byte(arg, str_eq(text, STR("ok"))                              ? 'k'
+                  : str_contains(text, STR("too many steps together")) ? 'e'
+                  : v->alerts_count                                    ? '?'
+                                                                       : '-');
 }
 
 static void turns_give(struct rule_world w, bool of_api, const char *const *texts, const char *want)
@@ -72,13 +84,19 @@ static void turns_give(struct rule_world w, bool of_api, const char *const *text
     size_t n = strlen(want);
     for (size_t i = 0; i < n; i++) {
         labels[i] = (struct label){ STR("a"), str_c(texts[i]) };
-        rules[i] = (struct rule_spec){ .is_alert = true, .name = str_of(&"ABCDEFGH"[i], 1),
-                                       .expr = STR("vector(1)"), .labels = { &labels[i], 1 } };
+        rules[i] = (struct rule_spec){ .is_alert = true,
+                                       .name = str_of(&"ABCDEFGH"[i], 1),
+                                       .expr = STR("vector(1)"),
+                                       .labels = { &labels[i], 1 } };
     }
-    struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = n,
-                                                               .interval_ms = 1000, .of_api = of_api });
+    struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"),
+                                                               .rules = rules,
+                                                               .rules_count = n,
+                                                               .interval_ms = 1000,
+                                                               .of_api = of_api });
     w.storage = memory_storage_new();
-    for (rule_time at = RULE_NS_PER_SECOND; at <= 2 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
+    for (rule_time at = RULE_NS_PER_SECOND; at <= 2 * RULE_NS_PER_SECOND;
+         at += RULE_NS_PER_SECOND) {
         struct buf got = { 0 };
         rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
         rule_group_read(g, &(struct rule_reader){ .arg = &got, .rule = see });
@@ -126,13 +144,16 @@ static void templates_that_are_cut_short_make_no_other_alert(void **state)
     (void)state;
     const char *const texts[] = { PLAIN, LOOP };
     struct stopper s = { .how = PROMQL_TIMED_OUT };
-    const struct rule_world w = { .query.stop = &s.stop, .arg = &s, .query_begins = renew, .report = stop_after_a_query };
+    const struct rule_world w = {
+        .query.stop = &s.stop, .arg = &s, .query_begins = renew, .report = stop_after_a_query
+    };
     turns_give(w, false, texts, "kk");
     turns_give(w, true, texts, "ke");
     s.how = PROMQL_CANCELLED;
     turns_give(w, false, texts, "--");
     s.stop = PROMQL_GO_ON;
-    turns_give(w, false, (const char *const[]){ "{{ query \"1\" }}" }, "-"); /* which would renew it */
+    turns_give(w, false, (const char *const[]){ "{{ query \"1\" }}" },
+               "-"); /* which would renew it */
 }
 
 static void a_query_of_a_template_counts_as_many_steps(void **state)
@@ -147,10 +168,13 @@ static void a_query_of_a_template_counts_as_many_steps(void **state)
 static void a_group_with_an_expression_that_does_not_parse_is_none(void **state)
 {
     (void)state;
-    const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("x") }, { .name = STR("s"), .expr = STR("(") } };
+    const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("x") },
+                                       { .name = STR("s"), .expr = STR("(") } };
     struct err err;
-    assert_null(rule_group_new(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = 2 }, &err));
-    assert_string_equal(err.text, "group \"g\", rule \"s\": 1:2: parse error: unclosed left parenthesis");
+    assert_null(rule_group_new(
+        &(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = 2 }, &err));
+    assert_string_equal(err.text,
+                        "group \"g\", rule \"s\": 1:2: parse error: unclosed left parenthesis");
 }
 
 /* A scrape of a and b that began before the turn, and ends when a rule's query has. Both say its number. */
@@ -169,9 +193,12 @@ static void scrape_meanwhile(void *arg, const struct rule_report *r)
     assert_true(storage_appender(s->storage, NULL, &a, &err));
     s->scrapes++;
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        const struct label ls[] = { { STR("__name__"), str_c(names[i]) }, { STR("job"), STR("j") } };
+        const struct label ls[] = { { STR("__name__"), str_c(names[i]) },
+                                    { STR("job"), STR("j") } };
         series_ref ref = 0;
-        assert_int_equal(append_sample(a, &ref, &(struct labels){ ls, 2 }, s->scrapes, (double)s->scrapes), APPEND_OK);
+        assert_int_equal(
+            append_sample(a, &ref, &(struct labels){ ls, 2 }, s->scrapes, (double)s->scrapes),
+            APPEND_OK);
     }
     assert_true(append_commit(a, &err));
 }
@@ -184,13 +211,18 @@ static void count_alerts(void *arg, const struct rule_view *v)
 static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
 {
     (void)state;
-    const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("a") }, { .name = STR("s"), .expr = STR("a") },
-                                       { .is_alert = true, .name = STR("Torn"), .expr = STR("a != b") } };
+    const struct rule_spec rules[] = {
+        { .name = STR("r"), .expr = STR("a") },
+        { .name = STR("s"), .expr = STR("a") },
+        { .is_alert = true, .name = STR("Torn"), .expr = STR("a != b") }
+    };
     struct scraper s = { .storage = memory_storage_new() };
     const struct rule_world w = { .storage = s.storage, .arg = &s, .report = scrape_meanwhile };
-    struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
+    struct rule_group *g = group_of(&(struct rule_group_spec){
+        .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
     size_t alerts = 0;
-    for (rule_time at = RULE_NS_PER_SECOND; at <= 3 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
+    for (rule_time at = RULE_NS_PER_SECOND; at <= 3 * RULE_NS_PER_SECOND;
+         at += RULE_NS_PER_SECOND) {
         rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
         rule_group_read(g, &(struct rule_reader){ .arg = &alerts, .rule = count_alerts });
     }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "crypto/hash.h"
@@ -39,7 +39,10 @@ static void begin(struct world *w)
 {
     *w = (struct world){ .m = rule_manager_new(NULL, NULL, false), .store = memory_storage_new() };
     w->sink = (struct alert_sink){ .arg = w, .send = told };
-    w->rules = (struct rule_world){ .storage = w->store, .sink = &w->sink, .resend_ms = 60000, .grace_ms = 1000,
+    w->rules = (struct rule_world){ .storage = w->store,
+                                    .sink = &w->sink,
+                                    .resend_ms = 60000,
+                                    .grace_ms = 1000,
                                     .outage_tolerance_ms = 3600000 };
 }
 static void begin_counting(struct world *w)
@@ -93,13 +96,19 @@ static void apply(struct world *w, rule_time now, const struct shape *shapes, si
     struct rule_group *groups[8];
     struct err err;
     for (size_t i = 0; i < n; i++) {
-        const struct rule_spec rule = { .is_alert = shapes[i].is_alert, .name = str_c(shapes[i].name),
-                                        .expr = str_c(shapes[i].expr), .for_ms = shapes[i].for_ms,
+        const struct rule_spec rule = { .is_alert = shapes[i].is_alert,
+                                        .name = str_c(shapes[i].name),
+                                        .expr = str_c(shapes[i].expr),
+                                        .for_ms = shapes[i].for_ms,
                                         .keep_firing_ms = shapes[i].keep_ms };
         const struct rule_group_spec spec = { .file = str_c(shapes[i].file ? shapes[i].file : "f"),
-                                              .name = str_c(shapes[i].group), .interval_ms = 10000,
-                                              .query_offset_ms = RULE_OFFSET_DEFAULT, .rules = &rule, .rules_count = 1,
-                                              .restores = shapes[i].restores, .of_api = shapes[i].of_api };
+                                              .name = str_c(shapes[i].group),
+                                              .interval_ms = 10000,
+                                              .query_offset_ms = RULE_OFFSET_DEFAULT,
+                                              .rules = &rule,
+                                              .rules_count = 1,
+                                              .restores = shapes[i].restores,
+                                              .of_api = shapes[i].of_api };
         assert_non_null(groups[i] = rule_group_new(&spec, &err));
     }
     rule_manager_apply(w->m, now, groups, n);
@@ -110,7 +119,9 @@ static double value(struct world *w, const char *query, rule_time at)
     struct err err;
     struct promql_result *r;
     struct promql_expr *e = promql_parse(str_c(query), 0, &err);
-    const struct promql_run run = { .storage = w->store, .start_ms = at / RULE_NS_PER_MS, .end_ms = at / RULE_NS_PER_MS };
+    const struct promql_run run = { .storage = w->store,
+                                    .start_ms = at / RULE_NS_PER_MS,
+                                    .end_ms = at / RULE_NS_PER_MS };
     assert_true(promql_run(e, &run, &r, &err));
     double v = r->n ? r->series[0].v[0] : -1;
     promql_result_free(r);
@@ -235,7 +246,9 @@ static void put(struct world *w, const char *name, rule_time at, double v)
 static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
 {
     struct world w;
-    const struct shape rule = { "g", "A", "x > 1", .keep_ms = 120000, .is_alert = true, .restores = true };
+    const struct shape rule = {
+        "g", "A", "x > 1", .keep_ms = 120000, .is_alert = true, .restores = true
+    };
     (void)state;
     begin(&w);
     put(&w, "x", START, 5);
@@ -256,7 +269,8 @@ static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
     run_until(&w, START + 159 * SECOND);
     assert_true(w.ends_at.s > START / SECOND + 170);
     run_until(&w, START + 175 * SECOND);
-    assert_true(w.ends_at.s <= START / SECOND + 175); /* 120 s after the last time that it was found */
+    assert_true(w.ends_at.s <=
+                START / SECOND + 175); /* 120 s after the last time that it was found */
     end(&w);
 }
 
@@ -288,7 +302,8 @@ static double turns_of(struct world *w, const char *group)
 static void groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone(void **state)
 {
     (void)state;
-    const struct shape both[] = { { "b;c", "r", "1", .file = "a" }, { "c", "s", "1", .file = "a;b" } };
+    const struct shape both[] = { { "b;c", "r", "1", .file = "a" },
+                                  { "c", "s", "1", .file = "a;b" } };
     struct world w;
     struct rule_work work[2];
     begin_counting(&w);
@@ -316,7 +331,9 @@ static void the_offset_is_prometheuss_hash_of_file_and_name(void **state)
     static const struct {
         size_t n;
         struct str size; /* as its labels have it */
-    } files[] = { { 1, STR_INIT("\x01") }, { 254, STR_INIT("\xfe") }, { 255, STR_INIT("\xff\xff\x00\x00") },
+    } files[] = { { 1, STR_INIT("\x01") },
+                  { 254, STR_INIT("\xfe") },
+                  { 255, STR_INIT("\xff\xff\x00\x00") },
                   { 0x030201, STR_INIT("\xff\x01\x02\x03") } };
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         struct buf b = { 0 };
@@ -324,8 +341,10 @@ static void the_offset_is_prometheuss_hash_of_file_and_name(void **state)
         buf_str(&b, files[i].size);
         buf_fill(&b, 'f', files[i].n);
         buf_c(&b, "\4name\1g");
-        const struct rule_group_spec g = { .file = str_sub(buf_view(&b), 5 + files[i].size.n, files[i].n),
-                                           .name = STR("g"), .interval_ms = 10000 };
+        const struct rule_group_spec g = { .file = str_sub(buf_view(&b), 5 + files[i].size.n,
+                                                           files[i].n),
+                                           .name = STR("g"),
+                                           .interval_ms = 10000 };
         const rule_time turn = START + (rule_time)(hash_xxh64(buf_view(&b)) % (10 * SECOND));
         assert_int_equal(rule_turn_before(&g, turn), turn);
         assert_int_equal(rule_turn_before(&g, turn - 1), turn - 10 * SECOND);
@@ -358,14 +377,17 @@ static struct rule_work take_at_deadline(struct world *w, rule_time deadline)
 
 static rule_time turn_after(const char *group, rule_time now)
 {
-    const struct rule_group_spec g = { .file = STR("f"), .name = str_c(group), .interval_ms = 10000 };
+    const struct rule_group_spec g = { .file = STR("f"),
+                                       .name = str_c(group),
+                                       .interval_ms = 10000 };
     return rule_turn_before(&g, now) + 10 * SECOND;
 }
 
 static void the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on(void **state)
 {
     (void)state;
-    const struct shape shapes[] = { RECORDS("a", "r", "1"), RECORDS("b", "s", "1"), RECORDS("c", "t", "1") };
+    const struct shape shapes[] = { RECORDS("a", "r", "1"), RECORDS("b", "s", "1"),
+                                    RECORDS("c", "t", "1") };
     struct rule_work work[3];
     struct world w;
     begin(&w);
@@ -406,12 +428,14 @@ static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **sta
     finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND)); /* late, but none was missed */
     assert_false(rule_manager_next(w.m, first + 29 * SECOND, &work));
     finish(&w, first + 30 * SECOND, take_at_deadline(&w, first + 30 * SECOND));
-    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
+    assert_true(
+        metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
     assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_total", "f;g") == 4);
     assert_false(rule_manager_next(w.m, first + 59 * SECOND + 1, &work));
-    assert_false(rule_manager_next(w.m, first + 60 * SECOND, &work)); /* less than a second after it woke */
-    work = take(&w, first + 95 * SECOND);                             /* it slept again */
-    finish(&w, first + 100 * SECOND, work);                           /* and now its own work takes an interval */
+    assert_false(
+        rule_manager_next(w.m, first + 60 * SECOND, &work)); /* less than a second after it woke */
+    work = take(&w, first + 95 * SECOND);                    /* it slept again */
+    finish(&w, first + 100 * SECOND, work); /* and now its own work takes an interval */
     finish(&w, first + 115 * SECOND, take(&w, first + 115 * SECOND));
     assert_false(rule_manager_next(w.m, first + 135 * SECOND, &work));
     assert_false(rule_manager_next(w.m, first + 5 * SECOND, &work)); /* the clock goes back */
@@ -423,19 +447,28 @@ static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does
 {
     (void)state;
     const rule_time turn = turn_after("g", START);
-    const struct { bool has_peers, restores; rule_time start, first; } rows[] = {
-        { true, true, turn - SECOND, turn + 10 * SECOND },  { true, true, turn - SECOND + 1, turn + 20 * SECOND },
-        { true, false, turn - SECOND, turn },               { false, true, turn - SECOND, turn },
+    const struct {
+        bool has_peers, restores;
+        rule_time start, first;
+    } rows[] = {
+        { true, true, turn - SECOND, turn + 10 * SECOND },
+        { true, true, turn - SECOND + 1, turn + 20 * SECOND },
+        { true, false, turn - SECOND, turn },
+        { false, true, turn - SECOND, turn },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         begin_counting(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(w.stats, NULL, rows[i].has_peers);
-        apply(&w, rows[i].start, &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores }, 1);
+        apply(
+            &w, rows[i].start,
+            &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores },
+            1);
         run_until(&w, rows[i].first);
         assert_true(w.evaluated == 1 && w.last_at == rows[i].first);
-        assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 0);
+        assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total",
+                                   "f;g") == 0);
         end(&w);
     }
 }
@@ -452,12 +485,15 @@ static void turns_are_counted_whether_they_were_missed_or_not(void **state)
     const struct rule_work late = take(&w, first + 39 * SECOND);
     finish(&w, first + 39 * SECOND, late);
     assert_true(turns_of(&w, "f;g") == 4);
-    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
+    assert_true(
+        metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
     rule_group_read(late.group, &(struct rule_reader){ seconds, note_seconds, add_seconds });
     rule_group_read(late.group, &(struct rule_reader){ 0 });
     assert_true(seconds[0] > 0 && seconds[1] > 0);
-    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_duration_seconds", "f;g") == seconds[0]);
-    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_rule_duration_sum_seconds", "f;g") == seconds[1]);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_duration_seconds", "f;g") ==
+                seconds[0]);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_rule_duration_sum_seconds",
+                               "f;g") == seconds[1]);
     end(&w);
 }
 
@@ -466,7 +502,8 @@ static void expect_list(struct rule_list *l, const char *want)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < l->n; i++)
-        buf_printf(&b, "%.*s;%.*s ", STR_ARG(rule_group_file(l->v[i])), STR_ARG(rule_group_name(l->v[i])));
+        buf_printf(&b, "%.*s;%.*s ", STR_ARG(rule_group_file(l->v[i])),
+                   STR_ARG(rule_group_name(l->v[i])));
     assert_string_equal(buf_view(&b).p, want);
     buf_deinit(&b);
     rule_list_release(l);
@@ -475,7 +512,9 @@ static void expect_list(struct rule_list *l, const char *want)
 static void a_list_is_by_file_then_name_and_outlives_its_groups_time(void **state)
 {
     (void)state;
-    const struct shape shapes[] = { { "a", "r", "1", .file = "y" }, { "c", "r", "1", .file = "x" }, { "b", "r", "1", .file = "x" } };
+    const struct shape shapes[] = { { "a", "r", "1", .file = "y" },
+                                    { "c", "r", "1", .file = "x" },
+                                    { "b", "r", "1", .file = "x" } };
     struct world w;
     begin(&w);
     apply(&w, START, shapes, 3);
@@ -491,7 +530,9 @@ static void a_list_is_by_file_then_name_and_outlives_its_groups_time(void **stat
 static void a_group_that_did_not_change_goes_on_as_it_is(void **state)
 {
     (void)state;
-    const struct shape shapes[] = { { "b", "r", "1", .of_api = true }, RECORDS("a", "s", "1"), RECORDS("c", "t", "1") };
+    const struct shape shapes[] = { { "b", "r", "1", .of_api = true },
+                                    RECORDS("a", "s", "1"),
+                                    RECORDS("c", "t", "1") };
     struct world w;
     begin_counting(&w);
     apply(&w, START, shapes, 1);
@@ -503,7 +544,8 @@ static void a_group_that_did_not_change_goes_on_as_it_is(void **state)
     const struct rule_work next = take_at_deadline(&w, work.turn.at + 10 * SECOND);
     assert_ptr_equal(next.group, work.group);
     finish(&w, next.turn.at, next);
-    assert_true(turns_of(&w, "f;b") == 2 && isnan(turns_of(&w, "f;a")) && isnan(turns_of(&w, "f;c")));
+    assert_true(turns_of(&w, "f;b") == 2 && isnan(turns_of(&w, "f;a")) &&
+                isnan(turns_of(&w, "f;c")));
     end(&w);
 }
 
@@ -511,7 +553,9 @@ static void a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one(
 {
     (void)state;
     for (int of_api = 0; of_api < 2; of_api++) {
-        struct shape alert = { "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true, .of_api = of_api };
+        struct shape alert = {
+            "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true, .of_api = of_api
+        };
         struct world w;
         begin_counting(&w);
         apply(&w, START, &alert, 1);
@@ -519,7 +563,8 @@ static void a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one(
         const struct rule_work old = take(&w, t);
         alert.expr = "vector(2)";
         apply(&w, t, &alert, 1);
-        assert_true(rule_group_of_api(old.group) == of_api && rule_group_in_the_way(old.group) == of_api);
+        assert_true(rule_group_of_api(old.group) == of_api &&
+                    rule_group_in_the_way(old.group) == of_api);
         assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
         finish(&w, t + 25 * SECOND, old);
         finish(&w, t + 30 * SECOND, take_at_deadline(&w, t + 30 * SECOND));
@@ -544,7 +589,8 @@ static void a_removed_group_is_retired_two_intervals_later_and_once(void **state
     apply(&w, t, NULL, 0);
     assert_true(!rule_manager_settled(w.m) && turns_of(&w, "f;b") == 1);
     struct rule_work work = take_at_deadline(&w, START + 20 * SECOND);
-    assert_true(work.retires && work.turn.at == START && str_eq(rule_group_name(work.group), STR("a")));
+    assert_true(work.retires && work.turn.at == START &&
+                str_eq(rule_group_name(work.group), STR("a")));
     assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
     assert_false(rule_manager_next(w.m, t + 20 * SECOND, &none));
     finish(&w, t + 15 * SECOND, last);
@@ -566,7 +612,9 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
         const char *group, *name;
         bool takes_pending;
         size_t withdrawn;
-    } rows[] = { { "g", "A", true, 0 }, { "g", "B", true, 1 }, { "h", "A", true, 1 }, { "h", "A", false, 0 } };
+    } rows[] = {
+        { "g", "A", true, 0 }, { "g", "B", true, 1 }, { "h", "A", true, 1 }, { "h", "A", false, 0 }
+    };
     (void)state;
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct world w;
@@ -582,18 +630,22 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
         do_work(&w, &work);
         if (!working)
             rule_manager_done(w.m, t, work.group);
-        apply(&w, t + SECOND, &(struct shape){ rows[i / 2].group, rows[i / 2].name, "vector(2)", .is_alert = true }, 1);
+        apply(&w, t + SECOND,
+              &(struct shape){ rows[i / 2].group, rows[i / 2].name, "vector(2)", .is_alert = true },
+              1);
         if (working) {
             assert_int_equal(w.told, 1);
             rule_manager_done(w.m, t + SECOND, work.group);
         }
         assert_int_equal(w.told, 1 + rows[i / 2].withdrawn);
-        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire(t + SECOND)) == 0, rows[i / 2].withdrawn);
+        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire(t + SECOND)) == 0,
+                         rows[i / 2].withdrawn);
         end(&w);
     }
 }
 
-static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples(void **state)
+static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples(
+    void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
@@ -656,7 +708,10 @@ static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
         begin(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(NULL, NULL, has_peers);
-        apply(&w, START, &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000, .is_alert = true }, 1);
+        apply(&w, START,
+              &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000,
+                               .is_alert = true },
+              1);
         run_until(&w, START + 15 * SECOND - 1);
         const rule_time missed = rule_manager_deadline(w.m), woke = missed + 50 * SECOND;
         if (rule_manager_next(w.m, woke, &work)) {
@@ -664,7 +719,9 @@ static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
             rule_manager_done(w.m, woke, work.group);
         }
         run_until(&w, woke + 200 * SECOND);
-        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire((has_peers ? missed : woke) + 100 * SECOND)), 0);
+        assert_int_equal(
+            wire_time_cmp(w.ends_at, rule_time_to_wire((has_peers ? missed : woke) + 100 * SECOND)),
+            0);
         end(&w);
     }
 }
@@ -691,7 +748,8 @@ int main(void)
         cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
         cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
         cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
-        cmocka_unit_test(among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples),
+        cmocka_unit_test(
+            among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples),
         cmocka_unit_test(so_does_one_that_a_reload_has_replaced_meanwhile),
         cmocka_unit_test(among_peers_a_sleep_counts_toward_keep_firing_for),
     };

@@ -20,14 +20,17 @@ struct stores {
     struct promql_result *results[64];
 };
 
-static bool ask(void *arg, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err)
+static bool ask(void *arg, struct arena *a, const struct rule_question *q,
+                struct rule_elements *out, struct err *err)
 {
     struct stores *s = arg;
     struct promql_result *r;
     if (s->away)
         return err_set(err, ERR_UNAVAILABLE, "no query API server reachable");
     struct promql_expr *e = promql_parse(q->query, 0, err);
-    const struct promql_run run = { .storage = s->others, .start_ms = q->at_ms, .end_ms = q->at_ms, .lookback_ms = STEP_MS - 1 };
+    const struct promql_run run = {
+        .storage = s->others, .start_ms = q->at_ms, .end_ms = q->at_ms, .lookback_ms = STEP_MS - 1
+    };
     assert_true(e && promql_run(e, &run, &r, err));
     promql_expr_free(e);
     s->results[s->results_count++] = r;
@@ -41,9 +44,18 @@ static bool ask(void *arg, struct arena *a, const struct rule_question *q, struc
 static struct rule_group *group_new(bool restores)
 {
     struct err err;
-    const struct label severity = { STR("level"), STR("{{ if gt $value 5.0 }}high{{ else }}low{{ end }}") };
-    const struct rule_spec rule = { .is_alert = true, .name = STR("A"), .expr = STR("x > 1"), .labels = { &severity, 1 }, .keep_firing_ms = 10 * STEP_MS };
-    const struct rule_group_spec spec = { .name = STR("g"), .rules = &rule, .rules_count = 1, .interval_ms = STEP_MS, .query_offset_ms = RULE_OFFSET_DEFAULT,
+    const struct label severity = { STR("level"),
+                                    STR("{{ if gt $value 5.0 }}high{{ else }}low{{ end }}") };
+    const struct rule_spec rule = { .is_alert = true,
+                                    .name = STR("A"),
+                                    .expr = STR("x > 1"),
+                                    .labels = { &severity, 1 },
+                                    .keep_firing_ms = 10 * STEP_MS };
+    const struct rule_group_spec spec = { .name = STR("g"),
+                                          .rules = &rule,
+                                          .rules_count = 1,
+                                          .interval_ms = STEP_MS,
+                                          .query_offset_ms = RULE_OFFSET_DEFAULT,
                                           .restores = restores };
     struct rule_group *g = rule_group_new(&spec, &err);
     assert_non_null(g);
@@ -59,7 +71,9 @@ static void start(struct stores *s)
 static void begin(struct stores *s)
 {
     *s = (struct stores){ .own = memory_storage_new(), .others = memory_storage_new() };
-    s->world = (struct rule_world){ .storage = s->own, .ask = ask, .ask_arg = s, .outage_tolerance_ms = 100 * STEP_MS };
+    s->world = (struct rule_world){
+        .storage = s->own, .ask = ask, .ask_arg = s, .outage_tolerance_ms = 100 * STEP_MS
+    };
     start(s);
 }
 
@@ -82,7 +96,8 @@ static enum rule_state evaluate(struct stores *s, int64_t step, double x)
 {
     const struct label name = { STR("__name__"), STR("x") };
     const struct labels ls = { &name, 1 };
-    const struct rule_turn turn = { .at = step * STEP_MS * RULE_NS_PER_MS, .now = step * STEP_MS * RULE_NS_PER_MS };
+    const struct rule_turn turn = { .at = step * STEP_MS * RULE_NS_PER_MS,
+                                    .now = step * STEP_MS * RULE_NS_PER_MS };
     enum rule_state state = RULE_UNKNOWN;
     const struct rule_reader reader = { .arg = &state, .rule = see };
     struct appender *a;

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "rules/rule_file.h"
 
@@ -26,29 +26,33 @@ static void refuses(const char *text, const char *want)
 static void groups_are_read_and_given_to_the_engine(void **state)
 {
     (void)state;
-    static const char text[] = "groups:\n"
-                               "- name: a\n"
-                               "  interval: 30s\n"
-                               "  query_offset: 0s\n"
-                               "  limit: 5\n"
-                               "  labels: {team: x, zone: g}\n"
-                               "  rules:\n"
-                               "  - {record: 'a:b', expr: up, labels: {team: y}}\n"
-                               "  - {alert: Down, expr: up == 0, for: 5m, keep_firing_for: 1m,\n"
-                               "     annotations: {summary: '{{ $labels.job }} {{ $value | humanize }}'}}\n"
-                               "- name: b\n";
+    static const char text[] =
+        "groups:\n"
+        "- name: a\n"
+        "  interval: 30s\n"
+        "  query_offset: 0s\n"
+        "  limit: 5\n"
+        "  labels: {team: x, zone: g}\n"
+        "  rules:\n"
+        "  - {record: 'a:b', expr: up, labels: {team: y}}\n"
+        "  - {alert: Down, expr: up == 0, for: 5m, keep_firing_for: 1m,\n"
+        "     annotations: {summary: '{{ $labels.job }} {{ $value | humanize }}'}}\n"
+        "- name: b\n";
     struct rule_file f;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(rule_file_parse(&f, str_c(text), &options));
     assert_int_equal(f.groups_count, 2);
     struct rule_group_spec s = rule_file_spec(&f, 0, STR("x.yml"), 60000, &a);
-    assert_true(s.interval_ms == 30000 && s.query_offset_ms == 0 && s.limit == 5 && s.rules_count == 2);
+    assert_true(s.interval_ms == 30000 && s.query_offset_ms == 0 && s.limit == 5 &&
+                s.rules_count == 2);
     assert_true(str_eq(labels_get(s.rules[0].labels, STR("team")), STR("y")));
     assert_true(str_eq(labels_get(s.rules[0].labels, STR("zone")), STR("g")));
-    assert_true(s.rules[1].is_alert && s.rules[1].for_ms == 300000 && s.rules[1].keep_firing_ms == 60000);
+    assert_true(s.rules[1].is_alert && s.rules[1].for_ms == 300000 &&
+                s.rules[1].keep_firing_ms == 60000);
     s = rule_file_spec(&f, 1, STR("x.yml"), 60000, &a);
-    assert_true(s.interval_ms == 60000 && s.query_offset_ms == RULE_OFFSET_DEFAULT && s.rules_count == 0);
+    assert_true(s.interval_ms == 60000 && s.query_offset_ms == RULE_OFFSET_DEFAULT &&
+                s.rules_count == 0);
     arena_deinit(&a);
     rule_file_deinit(&f);
 }
@@ -57,7 +61,8 @@ static void a_rulers_groups_say_what_a_partial_answer_is(void **state)
 {
     (void)state;
     static const struct rule_file_options of_ruler = { .names = NAMES_UTF8, .of_ruler = true };
-    static const char text[] = "groups: [{name: a, partial_response_strategy: Warn}, {name: b, partial_response_strategy: ABORT}, {name: c}]";
+    static const char text[] = "groups: [{name: a, partial_response_strategy: Warn}, {name: b, "
+                               "partial_response_strategy: ABORT}, {name: c}]";
     struct rule_file f;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -65,7 +70,8 @@ static void a_rulers_groups_say_what_a_partial_answer_is(void **state)
     for (size_t i = 0; i < 3; i++)
         assert_int_equal(rule_file_spec(&f, i, STR("x.yml"), 60000, &a).partial, i == 0);
     rule_file_deinit(&f);
-    assert_false(rule_file_parse(&f, STR("groups: [{name: a, partial_response_strategy: maybe}]"), &of_ruler));
+    assert_false(rule_file_parse(&f, STR("groups: [{name: a, partial_response_strategy: maybe}]"),
+                                 &of_ruler));
     rule_file_deinit(&f);
     assert_false(rule_file_parse(&f, str_c(text), &options)); /* a server's have no such field */
     rule_file_deinit(&f);
@@ -75,17 +81,23 @@ static void a_rulers_groups_say_what_a_partial_answer_is(void **state)
 static void every_error_is_told_with_its_place(void **state)
 {
     (void)state;
-    refuses("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, annotations: {s: '{{ $x }}'}}\n",
-            "4:23: group \"a\", rule 1, \"x\": could not parse expression: 1:5: parse error: unclosed left parenthesis|"
-            "group \"a\", rule 2, \"y\": annotation \"s\": template: __alert_y:1: undefined variable \"$x\"");
+    refuses("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
+            "annotations: {s: '{{ $x }}'}}\n",
+            "4:23: group \"a\", rule 1, \"x\": could not parse expression: 1:5: parse error: "
+            "unclosed left parenthesis|"
+            "group \"a\", rule 2, \"y\": annotation \"s\": template: __alert_y:1: undefined "
+            "variable \"$x\"");
     refuses("groups:\n- name: a\n  rules: [{expr: up}]\n- name: a\n",
             "0:0: 0:0: group \"a\", rule 1, \"\": one of 'record' or 'alert' must be set|"
             "0:0: groupname: \"a\" is repeated in the same file");
-    refuses("groups:\n- name: a\n  rules: [{record: 'x{}', expr: up, for: 1m, labels: {__name__: y}}]\n",
+    refuses("groups:\n- name: a\n  rules: [{record: 'x{}', expr: up, for: 1m, labels: {__name__: "
+            "y}}]\n",
             "3:20: group \"a\", rule 1, \"x{}\": invalid field 'for' in recording rule|"
-            "3:20: group \"a\", rule 1, \"x{}\": braces present in the recording rule name; should it be in expr?: x{}|"
+            "3:20: group \"a\", rule 1, \"x{}\": braces present in the recording rule name; should "
+            "it be in expr?: x{}|"
             "group \"a\", rule 1, \"x{}\": invalid label name: __name__");
-    refuses("groups:\n- nam: a\n", "yaml: unmarshal errors:\n  line 2: field nam not found in type rulefmt.RuleGroup");
+    refuses("groups:\n- nam: a\n",
+            "yaml: unmarshal errors:\n  line 2: field nam not found in type rulefmt.RuleGroup");
 }
 
 static void what_is_wrong_in_both_readings_is_told_twice(void **state)
@@ -99,7 +111,9 @@ static void null_elements_are_left_out_and_other_documents_noticed(void **state)
 {
     (void)state;
     struct rule_file f;
-    assert_true(rule_file_parse(&f, STR("groups:\n- null\n- name: a\n  rules: [null, {record: x, expr: up}]\n---\n{\n"), &options));
+    assert_true(rule_file_parse(
+        &f, STR("groups:\n- null\n- name: a\n  rules: [null, {record: x, expr: up}]\n---\n{\n"),
+        &options));
     assert_int_equal(f.groups_count, 1);
     assert_int_equal(f.groups[0].rules_count, 1);
     assert_true(f.doc.goes_on);
@@ -121,20 +135,26 @@ static void labels_of_rule_and_group_are_merged_by_name_and_a_limit_is_positive(
     (void)state;
     struct rule_file f;
     struct buf got = { 0 };
-    assert_true(rule_file_parse(&f, STR("groups:\n"
-                                        "- {name: g, limit: 1, labels: {b: g, d: g, e: g}, rules: [{alert: A, expr: x, labels: {a: r, d: ''}}]}\n"
-                                        "- {name: h, limit: -1, labels: {a: g}, rules: [{record: r, expr: x, labels: {c: r, d: r}}]}\n"), &options));
+    assert_true(rule_file_parse(&f,
+                                STR("groups:\n"
+                                    "- {name: g, limit: 1, labels: {b: g, d: g, e: g}, rules: "
+                                    "[{alert: A, expr: x, labels: {a: r, d: ''}}]}\n"
+                                    "- {name: h, limit: -1, labels: {a: g}, rules: [{record: r, "
+                                    "expr: x, labels: {c: r, d: r}}]}\n"),
+                                &options));
     for (size_t i = 0; i < 2; i++) {
         const struct rule_group_spec s = rule_file_spec(&f, i, STR("x.yml"), 1, &f.arena);
         buf_printf(&got, "%zu %d", s.limit, s.rules[0].is_alert);
         labels_write(&got, s.rules[0].labels);
     }
-    assert_string_equal(got.p, "1 1{a=\"r\", b=\"g\", d=\"\", e=\"g\"}0 0{a=\"g\", c=\"r\", d=\"r\"}");
+    assert_string_equal(got.p,
+                        "1 1{a=\"r\", b=\"g\", d=\"\", e=\"g\"}0 0{a=\"g\", c=\"r\", d=\"r\"}");
     buf_deinit(&got);
     rule_file_deinit(&f);
 }
 
-static size_t errors_of(const char *head, const char *rule, size_t rules, const struct rule_file_options *o)
+static size_t errors_of(const char *head, const char *rule, size_t rules,
+                        const struct rule_file_options *o)
 {
     struct rule_file f;
     struct buf text = { 0 };
@@ -152,7 +172,9 @@ static size_t errors_of(const char *head, const char *rule, size_t rules, const 
 static void errors_are_bounded(void **state)
 {
     (void)state;
-    assert_int_equal(errors_of("groups:\n- name: g\n  rules:\n", "alert: A", RULE_FILE_ERRORS_MAX + 1, &options), RULE_FILE_ERRORS_MAX);
+    assert_int_equal(
+        errors_of("groups:\n- name: g\n  rules:\n", "alert: A", RULE_FILE_ERRORS_MAX + 1, &options),
+        RULE_FILE_ERRORS_MAX);
 }
 
 /* One that does not compile is worth an eighth of what all may take. */
@@ -160,7 +182,9 @@ static void regular_expressions_of_a_posted_group_are_bounded_together(void **st
 {
     (void)state;
     const char *rule = "{alert: A, expr: 'x{a=~\"(\"}'}";
-    assert_int_equal(errors_of("name: g\nrules:\n", rule, 12, &(struct rule_file_options){ .is_group = true }), 9);
+    assert_int_equal(
+        errors_of("name: g\nrules:\n", rule, 12, &(struct rule_file_options){ .is_group = true }),
+        9);
     assert_int_equal(errors_of("groups:\n- name: g\n  rules:\n", rule, 12, &options), 12);
 }
 

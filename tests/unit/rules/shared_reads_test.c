@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "promql/promql.h"
 #include "rules/shared_reads.h"
@@ -41,13 +41,16 @@ struct frugal {
     struct select_hints hints;
 };
 
-static bool frugal_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool frugal_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
 {
     const struct select_hints *h = &container_of(s, struct frugal, series)->hints;
     (void)err;
     for (int64_t t = 0; t <= maxt; t += 1000)
         if (t >= mint && (h->newest ? t + 1000 > maxt : t >= h->mint && t <= h->maxt))
-            columns_push(out, t, (double)(t * t / 1000000 - (h->step_ms && str_starts(h->function, STR("min")))));
+            columns_push(
+                out, t,
+                (double)(t * t / 1000000 - (h->step_ms && str_starts(h->function, STR("min")))));
     return true;
 }
 
@@ -60,14 +63,17 @@ static bool frugal_next(struct series_set *set, struct series **s, struct err *e
     return true;
 }
 
-static bool frugal_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
-                          struct series_set **out, struct err *err)
+static bool frugal_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **out,
+                          struct err *err)
 {
     static const struct series_set_ops set_ops = { .next = frugal_next };
     static const struct series_ops series_ops = { .read = frugal_read };
     struct frugal *f = ARENA_NEW(q->arena, struct frugal);
     (void)ms, (void)err;
-    *f = (struct frugal){ .set.ops = &set_ops, .series.ops = &series_ops, .next = &f->series, .hints = *hints };
+    *f = (struct frugal){
+        .set.ops = &set_ops, .series.ops = &series_ops, .next = &f->series, .hints = *hints
+    };
     *out = &f->set;
     return true;
 }
@@ -77,8 +83,8 @@ static void frugal_close(struct querier *q)
     (void)q;
 }
 
-static bool frugal_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **q,
-                           struct err *err)
+static bool frugal_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                           struct querier **q, struct err *err)
 {
     static const struct querier_ops ops = { .select = frugal_select, .close = frugal_close };
     (void)st, (void)err;
@@ -166,7 +172,9 @@ static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
     shared_reads_init(&r);
     shared_reads_begin(&r, st, 5);
     assert_true(storage_appender(&r.storage, NULL, &ap, &err));
-    assert_int_equal(append_histogram(ap, &ref, &ls, 5, NULL, &(struct float_histogram){ .count = 3 }), APPEND_OK);
+    assert_int_equal(
+        append_histogram(ap, &ref, &ls, 5, NULL, &(struct float_histogram){ .count = 3 }),
+        APPEND_OK);
     assert_true(append_commit(ap, &err));
     for (int turn = 0; turn < 2; turn++) {
         assert_true(ask(&r.storage, "histogram_count(h) + histogram_count(h)", 5) == 6);
@@ -215,15 +223,21 @@ static void each_selector_of_a_query_gets_the_samples_of_its_own_time(void **sta
 }
 
 /* The one series that `name` selects in [1000, 3000]; NULL: there is none. */
-static struct series *select_one(struct shared_reads *r, struct arena *a, const char *name, const struct select_hints *hints)
+static struct series *select_one(struct shared_reads *r, struct arena *a, const char *name,
+                                 const struct select_hints *hints)
 {
-    const struct matchers ms = { .v = &(struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = str_c(name) }, .n = 1 };
+    const struct matchers ms = {
+        .v = &(struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = str_c(name) },
+        .n = 1
+    };
     struct querier *q;
     struct series_set *set;
     struct series *s, *second = NULL;
     struct err err;
-    assert_true(storage_querier(&r->storage, a, 1000, 3000, &q, &err) && querier_select(q, &ms, hints, &set, &err));
-    assert_true(series_set_next(set, &s, &err) && (!s || series_set_next(set, &second, &err)) && !second);
+    assert_true(storage_querier(&r->storage, a, 1000, 3000, &q, &err) &&
+                querier_select(q, &ms, hints, &set, &err));
+    assert_true(series_set_next(set, &s, &err) && (!s || series_set_next(set, &second, &err)) &&
+                !second);
     querier_close(q);
     return s;
 }
@@ -247,7 +261,8 @@ static void what_is_kept_is_read_like_any_series_but_has_no_chunks(void **state)
         (void)select_one(&r, &a, "x", NULL);
         s = select_one(&r, &a, "x", &(struct select_hints){ 0 });
     }
-    assert_true(series_read(s, 2000, 2000, &c, &err) && series_read(s, 0, 9000, &c, &err) && c.n == 4);
+    assert_true(series_read(s, 2000, 2000, &c, &err) && series_read(s, 0, 9000, &c, &err) &&
+                c.n == 4);
     assert_memory_equal(c.t, ((int64_t[]){ 2000, 1000, 2000, 3000 }), 4 * sizeof *c.t);
     assert_memory_equal(c.v, ((double[]){ 2, 1, 2, 3 }), 4 * sizeof *c.v);
     assert_false(series_chunks(s, 0, 9000, NULL, NULL, &err));
@@ -265,8 +280,13 @@ static void only_the_last_turn_says_what_is_worth_keeping_and_only_what_fits_is(
     static const struct {
         int times;
         size_t room, served;
-    } turns[] = { { 1, SHARED_BYTES_MAX, 0 }, { 2, SHARED_BYTES_MAX, 0 }, { 1, SHARED_BYTES_MAX, 0 }, { 2, SHARED_BYTES_MAX, 0 },
-                  { 2, 20000, 1 },            { 2, 15000, 0 },            { 2, 0, 0 } };
+    } turns[] = { { 1, SHARED_BYTES_MAX, 0 },
+                  { 2, SHARED_BYTES_MAX, 0 },
+                  { 1, SHARED_BYTES_MAX, 0 },
+                  { 2, SHARED_BYTES_MAX, 0 },
+                  { 2, 20000, 1 },
+                  { 2, 15000, 0 },
+                  { 2, 0, 0 } };
     struct storage *st = memory_storage_new();
     struct shared_reads r;
     (void)state;

@@ -42,7 +42,8 @@ static struct known *line(uint32_t id, enum known_kind kind)
     const struct expfmt_mark mark = { ~(uint64_t)(id / 2 * 40), 1 + id % 2 };
     const bool comment = kind == KNOWN_COMMENT;
     struct known *k = cache_expected(&w.walk);
-    const bool expected = k && k->hash == mark.hash && k->n == mark.n && (k->kind == KNOWN_COMMENT) == comment;
+    const bool expected =
+        k && k->hash == mark.hash && k->n == mark.n && (k->kind == KNOWN_COMMENT) == comment;
     k = expected ? k : cache_find(&w.walk, mark, comment);
     buf_byte(&w.trace, expected ? '=' : k ? '?' : '+');
     if (k)
@@ -68,7 +69,9 @@ static const char *page(const char *lines)
     cache_walk_begin(&w.walk, &w.cache);
     for (const char *c = lines; *c && *c != '!'; c++) {
         const char how = ascii_is_alpha(*c) ? ' ' : *c++;
-        struct known *k = line((uint32_t)*c, how == '#' ? KNOWN_COMMENT : how == '-' ? KNOWN_DROPPED : KNOWN_SERIES);
+        struct known *k = line((uint32_t)*c, how == '#'   ? KNOWN_COMMENT
+                                             : how == '-' ? KNOWN_DROPPED
+                                                          : KNOWN_SERIES);
         if (k->kind != KNOWN_SERIES)
             continue;
         k->ref = (series_ref)ascii_lower(*c);
@@ -85,11 +88,13 @@ static void after_a_line_that_was_looked_for_its_old_neighbour_is_expected(void 
 {
     (void)state;
     static const char *const pages[][2] = {
-        { "abcd", "++++" },  { "abcd", "====" },   { "abd", "==?c" },    { "axbd", "=+==" }, { "bdax", "?=?=" }, { "bd", "==ax" },
-        { "b.d", "==d" },    { "b.d", "==" },      { "Bd", "+?" },       { "bB", "+=d" },    { "", "b" },        { "", "" },
-        { "a#a-b", "+++" },  { "#aa", "??" },      { "aba", "?+?" },     { "aba", "===" },   { "ab", "==" },     { "aab", "=?=" },
-        { "aac", "==+b" },   { "aac", "===" },     { "ad!", "=+c" },     { "ade!", "=?+" },  { "acde", "====" }, { "!", "acde" },
-        { "!", "" },         { "acde", "====" },
+        { "abcd", "++++" }, { "abcd", "====" }, { "abd", "==?c" },  { "axbd", "=+==" },
+        { "bdax", "?=?=" }, { "bd", "==ax" },   { "b.d", "==d" },   { "b.d", "==" },
+        { "Bd", "+?" },     { "bB", "+=d" },    { "", "b" },        { "", "" },
+        { "a#a-b", "+++" }, { "#aa", "??" },    { "aba", "?+?" },   { "aba", "===" },
+        { "ab", "==" },     { "aab", "=?=" },   { "aac", "==+b" },  { "aac", "===" },
+        { "ad!", "=+c" },   { "ade!", "=?+" },  { "acde", "====" }, { "!", "acde" },
+        { "!", "" },        { "acde", "====" },
     };
     for (size_t i = 0; i < ARRAY_LEN(pages); i++)
         if (strcmp(page(pages[i][0]), pages[i][1]) != 0)
@@ -130,7 +135,8 @@ static void any_page_is_expected_once_it_was_read(void **state)
             before[i] = now[i];
         }
         assert_true(added == 0 && w.trace.n == n + ended);
-        assert_true(w.cache.n == distinct && w.cache.series == distinct && !w.cache.order == (distinct == n));
+        assert_true(w.cache.n == distinct && w.cache.series == distinct &&
+                    !w.cache.order == (distinct == n));
         assert_true(w.cache.capacity <= distinct + distinct / 8 + 8);
         assert_true(strspn(page(lines), "=") == n && w.trace.n == n && !w.walk.differs);
     }
@@ -142,7 +148,8 @@ static void many_lines(uint32_t from, uint32_t n, enum known_kind kind)
     cache_walk_begin(&w.walk, &w.cache);
     for (uint32_t i = 0; i < n; i++) {
         line(from + i, kind);
-        assert_true(!w.walk.differs || (w.walk.index_size >= 2 * w.cache.n && w.walk.index_size <= 4 * w.cache.n + 64));
+        assert_true(!w.walk.differs || (w.walk.index_size >= 2 * w.cache.n &&
+                                        w.walk.index_size <= 4 * w.cache.n + 64));
     }
 }
 
@@ -164,14 +171,18 @@ static void memory_follows_a_page_that_has_shrunk_by_more_than_a_little(void **s
 
 /* ---- metadata ---- */
 
-static size_t say(enum expfmt_entry entry, const char *family, enum expfmt_type type, const char *text)
+static size_t say(enum expfmt_entry entry, const char *family, enum expfmt_type type,
+                  const char *text)
 {
-    return cache_set_metadata(&w.cache, entry, &(struct expfmt_parser){ .family = str_c(family), .type = type, .meta = str_c(text) });
+    return cache_set_metadata(
+        &w.cache, entry,
+        &(struct expfmt_parser){ .family = str_c(family), .type = type, .meta = str_c(text) });
 }
 
 static void note_family(void *arg, const struct target_metadata *m)
 {
-    buf_printf(arg, "%.*s:%d,%.*s,%.*s ", STR_ARG(m->family), m->type, STR_ARG(m->help), STR_ARG(m->unit));
+    buf_printf(arg, "%.*s:%d,%.*s,%.*s ", STR_ARG(m->family), m->type, STR_ARG(m->help),
+               STR_ARG(m->unit));
 }
 
 static const char *families(void)
@@ -189,9 +200,12 @@ static void a_family_changes_only_by_what_its_line_says(void **state)
         enum expfmt_type type;
         const char *text, *families;
     } lines[] = {
-        { EXPFMT_HELP, EXPFMT_GAUGE, "h", "a:0,h, " },    { EXPFMT_HELP, EXPFMT_GAUGE, "h", "a:0,h, " },
-        { EXPFMT_TYPE, EXPFMT_GAUGE, "x", "a:2,h, " },    { EXPFMT_TYPE, EXPFMT_GAUGE, "x", "a:2,h, " },
-        { EXPFMT_UNIT, EXPFMT_COUNTER, "u", "a:2,h,u " }, { EXPFMT_HELP, EXPFMT_GAUGE, "i", "a:2,i,u " },
+        { EXPFMT_HELP, EXPFMT_GAUGE, "h", "a:0,h, " },
+        { EXPFMT_HELP, EXPFMT_GAUGE, "h", "a:0,h, " },
+        { EXPFMT_TYPE, EXPFMT_GAUGE, "x", "a:2,h, " },
+        { EXPFMT_TYPE, EXPFMT_GAUGE, "x", "a:2,h, " },
+        { EXPFMT_UNIT, EXPFMT_COUNTER, "u", "a:2,h,u " },
+        { EXPFMT_HELP, EXPFMT_GAUGE, "i", "a:2,i,u " },
     };
     for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
         assert_int_equal(say(lines[i].entry, "a", lines[i].type, lines[i].text), 0);

@@ -5,9 +5,9 @@
 #include "lib/alloc_count.h"
 #include "model/sample.h"
 
+#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <cmocka.h>
 
 /* ---- a store that writes down what it is given ---- */
 
@@ -18,7 +18,7 @@ struct log_appender {
     size_t n;
     struct buf text; /* "{...} 1@t\n" */
     bool quiet;
-    bool forgets;    /* references without labels are unknown */
+    bool forgets; /* references without labels are unknown */
     uint64_t samples;
 };
 
@@ -37,7 +37,8 @@ static series_ref ref_of(struct log_appender *l, const struct labels *ls)
     return i + 1;
 }
 
-static enum append_status log_sample(struct appender *a, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static enum append_status log_sample(struct appender *a, series_ref *ref, const struct labels *ls,
+                                     int64_t t, double v)
 {
     struct log_appender *l = container_of(a, struct log_appender, base);
     if (*ref == 0 || l->forgets) {
@@ -78,7 +79,8 @@ static int set_up(void **state)
     w->store.base.ops = &log_ops;
     w->config.honor_timestamps = true;
     w->job = (struct label){ STR("job"), STR("j") };
-    w->rules = (struct intake_rules){ .config = &w->config, .target = { &w->job, 1 }, .schema_max = 8 };
+    w->rules =
+        (struct intake_rules){ .config = &w->config, .target = { &w->job, 1 }, .schema_max = 8 };
     cache_init(&w->cache);
     intake_init(&w->intake, 7);
     *state = w;
@@ -100,8 +102,14 @@ static int tear_down(void **state)
 /* One scrape as the edge does it; an empty body: none came. False: it failed. */
 static bool scrape_text(struct world *w, struct str body)
 {
-    struct intake_page page = { .rules = &w->rules, .cache = &w->cache, .appender = &w->store.base, .stats = &w->stats,
-                                .syntax = EXPFMT_SYNTAX_TEXT, .body = body, .t = ++w->t, .t_max = 1000000 };
+    struct intake_page page = { .rules = &w->rules,
+                                .cache = &w->cache,
+                                .appender = &w->store.base,
+                                .stats = &w->stats,
+                                .syntax = EXPFMT_SYNTAX_TEXT,
+                                .body = body,
+                                .t = ++w->t,
+                                .t_max = 1000000 };
     enum intake_state state = INTAKE_MORE;
     buf_reset(&w->store.text);
     w->err.code = ERR_NONE;
@@ -134,7 +142,8 @@ static void series_get_the_targets_labels(void **state)
 {
     struct world *w = *state;
     assert_true(scrape(w, "a{x=\"1\"} 2\nb{job=\"theirs\"} 3 500\n"));
-    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", job=\"j\"} 3@500\n");
+    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", "
+              "job=\"j\"} 3@500\n");
 }
 
 static void what_is_missing_has_ended(void **state)
@@ -143,7 +152,8 @@ static void what_is_missing_has_ended(void **state)
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_int_equal(w->intake.counts.added, 3);
     scrape(w, "a 2\nc 2\n");
-    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} ended@2\n");
+    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", "
+              "job=\"j\"} ended@2\n");
     scrape(w, "a 3\nc 3\n");
     expect(w, "{__name__=\"a\", job=\"j\"} 3@3\n{__name__=\"c\", job=\"j\"} 3@3\n");
     scrape(w, "c 4\na 4\n");
@@ -172,7 +182,9 @@ static void a_broken_page_marks_what_it_did_not_reach(void **state)
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_false(scrape(w, "a 2\nb two\nc 2\n"));
     expect(w, "{__name__=\"b\", job=\"j\"} ended@2\n{__name__=\"c\", job=\"j\"} ended@2\n");
-    assert_string_equal(w->err.text, "strconv.ParseFloat: parsing \"two\": invalid syntax while parsing: \"b two\"");
+    assert_string_equal(
+        w->err.text,
+        "strconv.ParseFloat: parsing \"two\": invalid syntax while parsing: \"b two\"");
     assert_false(scrape(w, ""));
     expect(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
 }
@@ -184,7 +196,9 @@ static void one_series_under_two_texts_ends_with_the_last(void **state)
     scrape(w, "a{y=\"2\",x=\"1\"} 2\n");
     expect(w, "{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} 2@2\n");
     scrape(w, "b 3\n");
-    expect(w, "{__name__=\"b\", job=\"j\"} 3@3\n{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} ended@3\n");
+    expect(
+        w,
+        "{__name__=\"b\", job=\"j\"} 3@3\n{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} ended@3\n");
 }
 
 static void a_repeated_line_counts_once(void **state)
@@ -198,8 +212,11 @@ static void a_repeated_line_counts_once(void **state)
         assert_int_equal(w->intake.counts.added, i ? 0 : 2);
     }
     expect(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
-    scrape(w, "a 1 10\na 2 11\n"); /* with times of their own they are no duplicates, and their ends are nobody's business */
-    expect(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} 2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
+    scrape(
+        w,
+        "a 1 10\na 2 11\n"); /* with times of their own they are no duplicates, and their ends are nobody's business */
+    expect(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} "
+              "2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
               "{__name__=\"b\", job=\"j\"} ended@4\n");
     scrape(w, "b 1\n");
     expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
@@ -275,7 +292,8 @@ static void types_are_known_on_pages_that_repeat(void **state)
     struct world *w = *state;
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_bucket{le=\"2\"} 1\n");
-    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", job=\"j\", le=\"2.0\"} 1@2\n");
+    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", "
+              "job=\"j\", le=\"2.0\"} 1@2\n");
 }
 
 static void a_page_like_the_last_one_allocates_nothing(void **state)
@@ -286,7 +304,8 @@ static void a_page_like_the_last_one_allocates_nothing(void **state)
         for (int i = 0; i < 2000; i++) {
             if (i % 20 == 0)
                 buf_printf(&pages[k], "# HELP m%d Some help.\n# TYPE m%d gauge\n", i / 20, i / 20);
-            buf_printf(&pages[k], "m%d{handler=\"/api/v1/x\",code=\"%d\"} %d.%d\n", i / 20, i % 20, i * (k + 1), k);
+            buf_printf(&pages[k], "m%d{handler=\"/api/v1/x\",code=\"%d\"} %d.%d\n", i / 20, i % 20,
+                       i * (k + 1), k);
         }
     }
     w->store.quiet = true;
@@ -301,9 +320,11 @@ static void a_page_like_the_last_one_allocates_nothing(void **state)
     buf_deinit(&pages[1]);
 }
 
-static enum intake_state read_some(struct world *w, enum expfmt_syntax syntax, struct str body, size_t lines)
+static enum intake_state read_some(struct world *w, enum expfmt_syntax syntax, struct str body,
+                                   size_t lines)
 {
-    intake_begin(&w->intake, &(struct intake_page){ &w->rules, &w->cache, &w->store.base, &w->stats, syntax, body, ++w->t, 1000000 });
+    intake_begin(&w->intake, &(struct intake_page){ &w->rules, &w->cache, &w->store.base, &w->stats,
+                                                    syntax, body, ++w->t, 1000000 });
     return intake_go_on(&w->intake, lines, &w->err);
 }
 
@@ -313,7 +334,8 @@ static void a_page_is_read_so_many_lines_at_a_time(void **state)
 {
     struct world *w = *state;
     for (int page = 0; page < 2; page++) {
-        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3), INTAKE_MORE);
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3),
+                         INTAKE_MORE);
         assert_int_equal(w->intake.counts.scraped, 3);
         assert_int_equal(intake_go_on(&w->intake, 3, &w->err), INTAKE_MORE);
         assert_true(w->intake.counts.kept == 5 && !w->store.base.options.may_be_refused);
@@ -331,7 +353,8 @@ static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
         assert_true(scrape(w, page) && w->intake.counts.duplicates == 1);
         w->config.limits.samples = limit;
         w->store.samples = 0;
-        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99), limit == 4 ? INTAKE_DONE : INTAKE_FAILED);
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99),
+                         limit == 4 ? INTAKE_DONE : INTAKE_FAILED);
         assert_int_equal(w->store.samples, limit);
         if (limit < 4)
             scrape(w, "");
@@ -348,7 +371,8 @@ static void comments_that_move_keep_their_families_and_types(void **state)
     }
     scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     assert_int_equal(w->cache.families_by_name.count, 2);
-    assert_true(w->cache.v[0].ref == 2 && w->cache.v[1].ref == 0 && w->cache.v[2].ref == 1 && w->cache.v[0].type == 0);
+    assert_true(w->cache.v[0].ref == 2 && w->cache.v[1].ref == 0 && w->cache.v[2].ref == 1 &&
+                w->cache.v[0].type == 0);
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
@@ -356,7 +380,9 @@ static void lines_that_are_expected_are_not_taken_apart_again(void **state)
 {
     struct world *w = *state;
     for (int page = 0; page < 2; page++) {
-        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2), INTAKE_MORE);
+        assert_int_equal(
+            read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2),
+            INTAKE_MORE);
         assert_int_equal(w->intake.parser.type, EXPFMT_SUMMARY);
         assert_int_equal(w->intake.parser.family.n, page == 0);
         assert_int_equal(w->intake.parser.spans_known, page == 0);
@@ -367,13 +393,17 @@ static void lines_that_are_expected_are_not_taken_apart_again(void **state)
 static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **state)
 {
     struct world *w = *state;
-    struct relabel_rule rule = { .has_regex = true, .regex_text = STR(".*"), .has_action = true, .action_text = STR("labeldrop") };
+    struct relabel_rule rule = { .has_regex = true,
+                                 .regex_text = STR(".*"),
+                                 .has_action = true,
+                                 .action_text = STR("labeldrop") };
     struct buf page = { 0 };
     assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &w->err));
     w->config.metric_relabel = &rule;
     w->config.metric_relabel_count = 1;
     scrape(w, "# old\n# any\na 1\nb 1\n");
-    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 && !w->intake.walk.differs);
+    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 &&
+                !w->intake.walk.differs);
     buf_c(&page, "# any\nb 1\n");
     for (int i = 0; i < 1005; i++)
         buf_printf(&page, "m%d 1\n", i);

@@ -28,9 +28,11 @@ static void on_start(void *arg, struct target *t, struct scrape_job *job)
     t->cache = &w.cache;
     if (scenario_has("quiet"))
         return;
-    scenario_say("start %.*s %s every %lld ms, within %lld%s%s%s", STR_ARG(t->url), scenario_show(t->visible),
-                 (long long)t->interval_ms, (long long)t->timeout_ms, t->native_histograms ? ", native" : "",
-                 t->always_classic_histograms ? ", classic" : "", t->classic_to_nhcb ? ", converted" : "");
+    scenario_say("start %.*s %s every %lld ms, within %lld%s%s%s", STR_ARG(t->url),
+                 scenario_show(t->visible), (long long)t->interval_ms, (long long)t->timeout_ms,
+                 t->native_histograms ? ", native" : "",
+                 t->always_classic_histograms ? ", classic" : "",
+                 t->classic_to_nhcb ? ", converted" : "");
     if (scenario_has("all"))
         scenario_say("%s", scenario_show(t->labels));
 }
@@ -65,8 +67,8 @@ static void configure(void)
     struct scrape_job *jobs[4];
     given_config(&w.config);
     for (size_t i = 0; i < w.config->prometheus.jobs_count; i++) {
-        jobs[i] =
-            scrape_job_new(w.config->prometheus.jobs[i], (void *)(uintptr_t)config_retain(w.config), release_config);
+        jobs[i] = scrape_job_new(w.config->prometheus.jobs[i],
+                                 (void *)(uintptr_t)config_retain(w.config), release_config);
         scrape_job_release(scrape_job_retain(jobs[i]));
         if (scenario_has("accept"))
             scenario_say("%.*s", STR_ARG(jobs[i]->accept));
@@ -80,12 +82,13 @@ static void discover(void)
     struct labels targets[16];
     size_t n = 0;
     for (; scenario_word(n + 1).n; n++)
-        targets[n] = scenario_labels(arena_printf(scenario_arena(), "__address__=%s", scenario_word(n + 1).p));
-    const struct target_group *g =
-        target_group_new(&(struct target_group){ .source = STR("s"),
-                                                 .labels = scenario_labels(scenario_option("group")),
-                                                 .targets = targets,
-                                                 .targets_count = n });
+        targets[n] = scenario_labels(
+            arena_printf(scenario_arena(), "__address__=%s", scenario_word(n + 1).p));
+    const struct target_group *g = target_group_new(
+        &(struct target_group){ .source = STR("s"),
+                                .labels = scenario_labels(scenario_option("group")),
+                                .targets = targets,
+                                .targets_count = n });
     const struct target_set *set = target_set_new(&g, 1);
     for (int64_t i = 0; i < scenario_number("times", 1); i++)
         scrape_pools_update(w.pools, job()->job_name, set);
@@ -96,10 +99,11 @@ static void discover(void)
 static void say_pool(void *arg, const struct scrape_pool_view *v)
 {
     (void)arg;
-    scenario_say("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total, v->dropped_count);
+    scenario_say("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total,
+                 v->dropped_count);
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
-        scenario_say("  %u: %.*s%s%.*s", p->place.at, STR_ARG(p->target->url), p->target->forced_error.n ? ", " : "",
-                     STR_ARG(p->target->forced_error));
+        scenario_say("  %u: %.*s%s%.*s", p->place.at, STR_ARG(p->target->url),
+                     p->target->forced_error.n ? ", " : "", STR_ARG(p->target->forced_error));
 }
 
 static void pools(void)
@@ -207,8 +211,8 @@ static void page(void)
 static void say_family(void *arg, const struct target_metadata *m)
 {
     (void)arg;
-    scenario_say("%.*s: %.*s [%.*s] [%.*s]", STR_ARG(m->family), STR_ARG(series_type_text(m->type)), STR_ARG(m->unit),
-                 STR_ARG(m->help));
+    scenario_say("%.*s: %.*s [%.*s] [%.*s]", STR_ARG(m->family), STR_ARG(series_type_text(m->type)),
+                 STR_ARG(m->unit), STR_ARG(m->help));
 }
 
 static void metadata(void)
@@ -218,7 +222,8 @@ static void metadata(void)
 
 static void report_series(void)
 {
-    scenario_say("%s", scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
+    scenario_say("%s",
+                 scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
 }
 
 static void begin(void)
@@ -228,8 +233,8 @@ static void begin(void)
     w.registry = metric_registry_new();
     metric_stats_init(scrape_metrics, scrape_metrics_count, &w.stats);
     metric_registry_add(w.registry, scrape_metrics, scrape_metrics_count, &w.stats, NULL, NULL);
-    w.pools = scrape_pools_new(
-        &(struct scrape_pools_options){ .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
+    w.pools = scrape_pools_new(&(struct scrape_pools_options){
+        .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
     cache_init(&w.cache);
     intake_init(&w.intake, 7);
 }
@@ -262,6 +267,7 @@ int main(void)
         { "store", spy_store_set },
         { 0 },
     };
-    static const char *const paths[] = { "tests/unit/scrape/targets.scn", "tests/unit/scrape/pages.scn", NULL };
+    static const char *const paths[] = { "tests/unit/scrape/targets.scn",
+                                         "tests/unit/scrape/pages.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

@@ -61,12 +61,17 @@ static void check(bool honor_labels, const struct row *rows)
     for (const struct row *r = rows; r->labels; r++) {
         struct labels ls = labels_of(&a, r->labels);
         series_ref ref = 0;
-        assert_int_equal(APPEND_OK, r->kind == HISTOGRAM ? append_histogram(batch, &ref, &ls, r->t, NULL, &(struct float_histogram){ 0 })
-                                                         : append_sample(batch, &ref, &ls, r->t, r->kind == STALE ? stale_nan() : 1));
+        assert_int_equal(
+            APPEND_OK,
+            r->kind == HISTOGRAM
+                ? append_histogram(batch, &ref, &ls, r->t, NULL, &(struct float_histogram){ 0 })
+                : append_sample(batch, &ref, &ls, r->t, r->kind == STALE ? stale_nan() : 1));
     }
     assert_true(append_commit(batch, &err));
     const struct scrape_config config = { .honor_labels = honor_labels };
-    missed_ends_mark(st, &(struct intake_rules){ .config = &config, .target = labels_of(&a, &OWN[1]) }, STARTED, NOW);
+    missed_ends_mark(st,
+                     &(struct intake_rules){ .config = &config, .target = labels_of(&a, &OWN[1]) },
+                     STARTED, NOW);
     for (const struct row *r = rows; r->labels; r++) {
         if (is_marked(st, &a, labels_of(&a, r->labels)) != r->ends)
             fail_msg("%s: %s", r->labels, r->ends ? "not marked" : "marked");
@@ -86,16 +91,17 @@ static void only_what_the_last_scrape_had_and_this_has_not_ends(void **state)
           ROW("__name__=stays" OWN, LAST), ROW("__name__=stays" OWN, NOW),
           ROW("__name__=turns" OWN, LAST), ROW("__name__=turns" OWN, NOW, .kind = HISTOGRAM),
           ROW("__name__=ahead" OWN, LAST), ROW("__name__=ahead" OWN, NOW + 1),
-          ROW("__name__=ended" OWN, LAST, .kind = STALE),
-          ROW("__name__=earlier" OWN, LAST - 1), ROW("__name__=later" OWN, LAST + 1),
-          ROW("__name__=gone,instance=i,job=j,zone=b", LAST));
+          ROW("__name__=ended" OWN, LAST, .kind = STALE), ROW("__name__=earlier" OWN, LAST - 1),
+          ROW("__name__=later" OWN, LAST + 1), ROW("__name__=gone,instance=i,job=j,zone=b", LAST));
 }
 
 static void honored_labels_may_differ_but_for_job_and_instance(void **state)
 {
     (void)state;
-    CHECK(true, ROW(UP, LAST), ROW(UP, NOW), ROW("__name__=m,instance=i,job=j,zone=b", LAST, .ends = true),
-          ROW("__name__=m,instance=other,job=j,zone=a", LAST), ROW("__name__=m,instance=i,job=other,zone=a", LAST));
+    CHECK(true, ROW(UP, LAST), ROW(UP, NOW),
+          ROW("__name__=m,instance=i,job=j,zone=b", LAST, .ends = true),
+          ROW("__name__=m,instance=other,job=j,zone=a", LAST),
+          ROW("__name__=m,instance=i,job=other,zone=a", LAST));
 }
 
 static void the_last_scrape_is_from_before_the_start_and_within_five_minutes(void **state)
@@ -112,7 +118,8 @@ static void a_target_with_more_labels_keeps_its_series(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST), ROW("__name__=m,k=1" OWN, LAST));
-    CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST + 1), ROW("__name__=m,k=1" OWN, LAST + 1), ROW("__name__=m" OWN, LAST, .ends = true));
+    CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST + 1), ROW("__name__=m,k=1" OWN, LAST + 1),
+          ROW("__name__=m" OWN, LAST, .ends = true));
 }
 
 int main(void)

@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 
+#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <cmocka.h>
 
 /* What the pools told: "+url -url ~url". */
 struct world {
@@ -17,25 +17,30 @@ struct world {
 static void on_start(void *arg, struct target *t, struct scrape_job *job)
 {
     (void)job;
-    buf_printf(&((struct world *)arg)->told, "+%.*s ", STR_ARG(labels_get(t->labels, STR("__address__"))));
+    buf_printf(&((struct world *)arg)->told, "+%.*s ",
+               STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
 {
     (void)job;
-    buf_printf(&((struct world *)arg)->told, "%c%.*s ", keep_series ? '=' : '~', STR_ARG(labels_get(t->labels, STR("__address__"))));
+    buf_printf(&((struct world *)arg)->told, "%c%.*s ", keep_series ? '=' : '~',
+               STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_stop(void *arg, struct target *t, bool mark)
 {
-    buf_printf(&((struct world *)arg)->told, "%c%.*s ", mark ? '-' : '!', STR_ARG(labels_get(t->labels, STR("__address__"))));
+    buf_printf(&((struct world *)arg)->told, "%c%.*s ", mark ? '-' : '!',
+               STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static int set_up(void **state)
 {
     struct world *w = MEM_NEW(struct world);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &w->stats);
-    const struct scrape_pools_options o = { .stats = &w->stats, .arg = w, .start = on_start, .change = on_change, .stop = on_stop };
+    const struct scrape_pools_options o = {
+        .stats = &w->stats, .arg = w, .start = on_start, .change = on_change, .stop = on_stop
+    };
     w->pools = scrape_pools_new(&o);
     arena_init(&w->memory, ARENA_NO_LIMIT);
     *state = w;
@@ -56,8 +61,11 @@ static int tear_down(void **state)
 static struct scrape_config *config(struct world *w, const char *name)
 {
     struct scrape_config *c = ARENA_NEW(&w->memory, struct scrape_config);
-    *c = (struct scrape_config){ .job_name = str_c(name), .interval_ms = 15000, .timeout_ms = 10000,
-                                 .metrics_path = STR("/metrics"), .scheme = STR("http") };
+    *c = (struct scrape_config){ .job_name = str_c(name),
+                                 .interval_ms = 15000,
+                                 .timeout_ms = 10000,
+                                 .metrics_path = STR("/metrics"),
+                                 .scheme = STR("http") };
     return c;
 }
 
@@ -110,8 +118,12 @@ static void what_was_dropped_is_looked_at_when_it_or_the_job_changes(void **stat
     struct world *w = *state;
     static const char *const addresses[] = { "a:1", "b:1" };
     static const struct str source = STR_INIT("__address__");
-    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .has_regex = true, .regex_text = STR("a:1"),
-                                 .has_action = true, .action_text = STR("drop") };
+    struct relabel_rule rule = { .source_labels = &source,
+                                 .source_labels_count = 1,
+                                 .has_regex = true,
+                                 .regex_text = STR("a:1"),
+                                 .has_action = true,
+                                 .action_text = STR("drop") };
     struct scrape_config *c = config(w, "j");
     struct err err;
     assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
@@ -158,10 +170,11 @@ struct seen {
 static void look(void *arg, const struct scrape_pool_view *v)
 {
     struct world *w = arg;
-    buf_printf(&w->told, "%.*s: %zu active, %zu of %zu dropped", STR_ARG(v->name), v->active_count, v->dropped_count,
-               v->dropped_total);
+    buf_printf(&w->told, "%.*s: %zu active, %zu of %zu dropped", STR_ARG(v->name), v->active_count,
+               v->dropped_count, v->dropped_total);
     for (size_t i = 0; i < v->active_count; i++)
-        buf_printf(&w->told, ", %.*s%s%.*s", STR_ARG(v->active[i].target->url), v->active[i].target->forced_error.n ? " " : "",
+        buf_printf(&w->told, ", %.*s%s%.*s", STR_ARG(v->active[i].target->url),
+                   v->active[i].target->forced_error.n ? " " : "",
                    STR_ARG(v->active[i].target->forced_error));
 }
 
@@ -170,8 +183,12 @@ static void targets_are_relabeled_limited_and_shown(void **state)
     struct world *w = *state;
     static const char *const addresses[] = { "a:1", "b:1", "drop1:1", "drop2:1", "with/path" };
     struct str source = STR("__address__");
-    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .regex_text = STR("drop.*"), .has_regex = true,
-                                 .action_text = STR("drop"), .has_action = true };
+    struct relabel_rule rule = { .source_labels = &source,
+                                 .source_labels_count = 1,
+                                 .regex_text = STR("drop.*"),
+                                 .has_regex = true,
+                                 .action_text = STR("drop"),
+                                 .has_action = true };
     struct err err = { 0 };
     assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
     struct scrape_config *c = config(w, "j");
@@ -186,8 +203,10 @@ static void targets_are_relabeled_limited_and_shown(void **state)
     discover(w, "j", addresses, 5);
     expect(w, "+a:1 +b:1 ");
     scrape_pools_read(w->pools, look, w);
-    expect(w, "j: 2 active, 1 of 2 dropped, http://a:1/metrics?module=1+2&module=3 target_limit exceeded (number of targets: 2, limit: 1)"
-              ", http://b:1/metrics?module=1+2&module=3 target_limit exceeded (number of targets: 2, limit: 1)");
+    expect(w, "j: 2 active, 1 of 2 dropped, http://a:1/metrics?module=1+2&module=3 target_limit "
+              "exceeded (number of targets: 2, limit: 1)"
+              ", http://b:1/metrics?module=1+2&module=3 target_limit exceeded (number of targets: "
+              "2, limit: 1)");
     const struct str job = STR("j");
     assert_int_equal(counter_get(metric_vec_counter(w->stats.sync_failed, &job)), 1);
     relabel_rule_deinit(&rule);
@@ -197,7 +216,9 @@ static void tell_places(void *arg, const struct scrape_pool_view *v)
 {
     struct world *w = arg;
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
-        buf_printf(&w->told, "%.*s@%u.%u ", STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->place.group, p->place.at);
+        buf_printf(&w->told, "%.*s@%u.%u ",
+                   STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->place.group,
+                   p->place.at);
     buf_c(&w->told, "dropped");
     for (size_t i = 0; i < v->dropped_count; i++)
         buf_printf(&w->told, " %u.%u", v->dropped[i].group, v->dropped[i].at);
@@ -207,13 +228,21 @@ static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
 {
     struct world *w = *state;
     static const struct str source = STR_INIT("__address__");
-    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .has_regex = true, .regex_text = STR("x.*"),
-                                 .has_action = true, .action_text = STR("drop") };
-    struct label v[] = { { source, STR("x1") }, { source, STR("x2") }, { source, STR("x3") }, { source, STR("a") } };
+    struct relabel_rule rule = { .source_labels = &source,
+                                 .source_labels_count = 1,
+                                 .has_regex = true,
+                                 .regex_text = STR("x.*"),
+                                 .has_action = true,
+                                 .action_text = STR("drop") };
+    struct label v[] = {
+        { source, STR("x1") }, { source, STR("x2") }, { source, STR("x3") }, { source, STR("a") }
+    };
     const struct labels targets[] = { { v, 1 }, { v + 1, 1 }, { v + 2, 1 }, { v + 3, 1 } };
     const struct target_group *groups[] = {
-        target_group_new(&(struct target_group){ .source = STR("0"), .targets = targets + 2, .targets_count = 2 }),
-        target_group_new(&(struct target_group){ .source = STR("1"), .targets = targets, .targets_count = 2 }),
+        target_group_new(&(struct target_group){
+            .source = STR("0"), .targets = targets + 2, .targets_count = 2 }),
+        target_group_new(
+            &(struct target_group){ .source = STR("1"), .targets = targets, .targets_count = 2 }),
     };
     struct scrape_config *c = config(w, "j");
     struct err err;
@@ -221,7 +250,9 @@ static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
     c->relabel = &rule;
     c->relabel_count = 1;
     apply(w, c);
-    static const char *const told[] = { "+a a@0.1 dropped 0.0 1.0 1.1", "+x3 x3@0.0 a@0.1 dropped 1.0 1.1", "x3@0.0 a@0.1 dropped 1.0 1.1" };
+    static const char *const told[] = { "+a a@0.1 dropped 0.0 1.0 1.1",
+                                        "+x3 x3@0.0 a@0.1 dropped 1.0 1.1",
+                                        "x3@0.0 a@0.1 dropped 1.0 1.1" };
     for (size_t i = 0; i < ARRAY_LEN(told); i++) {
         const struct target_set *set = target_set_new(groups, 2);
         scrape_pools_update(w->pools, STR("j"), set);

@@ -1,10 +1,10 @@
 #include "scrape/schedule_int.h"
 
+#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 static mono_ms at(int64_t ms)
 {
@@ -17,7 +17,8 @@ static void a_target_keeps_its_place_in_the_grid(void **state)
     struct beats beats = { 0 };
     struct schedule a, b;
     schedule_begin(&a, &beats, at(500), 1000000123, 15000, 77777);
-    schedule_begin(&b, &beats, at(90500), 1000090123 + 777, 15000, 77777); /* another start, whenever */
+    schedule_begin(&b, &beats, at(90500), 1000090123 + 777, 15000,
+                   77777); /* another start, whenever */
     int64_t first = 1000000123 + a.due.ms - 500, second = 1000090900 + b.due.ms - 90500;
     assert_int_equal(first % 15000, second % 15000);
     assert_int_equal(first % 15000, 2750);
@@ -34,7 +35,8 @@ static void times_are_aligned_within_the_tolerance(void **state)
     assert_int_equal(schedule_turn(&s, first, 8000000, 2), 8000000);
     assert_int_equal(s.due.ms, first.ms + 1000);
     assert_int_equal(schedule_turn(&s, at(first.ms + 1002), 8001002, 2), 8001000);
-    assert_int_equal(schedule_turn(&s, at(first.ms + 1999), 8001999, 2), 8002000); /* the clocks' milliseconds differ */
+    assert_int_equal(schedule_turn(&s, at(first.ms + 1999), 8001999, 2),
+                     8002000); /* the clocks' milliseconds differ */
     assert_int_equal(schedule_turn(&s, at(first.ms + 3005), 8003005, 2), 8003005);
     assert_int_equal(schedule_turn(&s, at(first.ms + 4001), 8004001, -1), 8004001);
 }
@@ -90,8 +92,9 @@ static void a_target_goes_to_the_nearest_beat_and_is_counted_there(void **state)
         size_t beat;
         int64_t due_ms, scrapes_a_day;
     } cases[] = {
-        { 10000, 3062, 0, 3000, 8640 }, { 10000, 3063, 1, 3125, 8640 }, { 10000, 13937, 7, 3875, 8640 }, { 1000, 938, 0, 1000, 86400 },
-        { 1000, 0, 0, 1000, 86400 },    { 3500, 3503, 7, 3, 0 },
+        { 10000, 3062, 0, 3000, 8640 },  { 10000, 3063, 1, 3125, 8640 },
+        { 10000, 13937, 7, 3875, 8640 }, { 1000, 938, 0, 1000, 86400 },
+        { 1000, 0, 0, 1000, 86400 },     { 3500, 3503, 7, 3, 0 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct beats beats = { 0 };
@@ -109,7 +112,9 @@ static void a_target_goes_to_the_nearest_beat_and_is_counted_there(void **state)
 static void clocks_that_are_a_millisecond_further_apart_are_as_they_were(void **state)
 {
     (void)state;
-    static const int64_t cases[][2] = { { 7000001, 7000000 - 50 }, { 6999999, 7000000 - 50 }, { 7000002, 7000002 - 50 } };
+    static const int64_t cases[][2] = { { 7000001, 7000000 - 50 },
+                                        { 6999999, 7000000 - 50 },
+                                        { 7000002, 7000002 - 50 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct beats beats = { .clocks_apart_ms = 7000000 - 50 };
         struct schedule s;
@@ -126,14 +131,17 @@ static void a_turn_is_aligned_within_one_percent_and_those_slept_through_are_los
     static const struct {
         int64_t now, wall, tolerance_ms, t, aligned, due;
     } cases[] = {
-        { 2010, 51010, 99, 51000, 51000, 3000 }, { 2011, 51011, 99, 51011, 51000, 3000 }, { 2000, 50990, 99, 51000, 51000, 3000 },
-        { 2000, 50989, 99, 50989, 50000, 3000 }, { 2000, 50999, 0, 50999, 50000, 3000 },  { 2000, 51000, -1, 51000, 51000, 3000 },
-        { 2000, 49990, 99, 50000, 50000, 3000 }, { 2003, 49989, 99, 49986, 49986, 3000 }, { 3999, 52999, 2, 53000, 53000, 3000 },
-        { 4000, 53000, 2, 53000, 53000, 4000 },  { 6500, 55500, 2, 55500, 55000, 6000 },
+        { 2010, 51010, 99, 51000, 51000, 3000 }, { 2011, 51011, 99, 51011, 51000, 3000 },
+        { 2000, 50990, 99, 51000, 51000, 3000 }, { 2000, 50989, 99, 50989, 50000, 3000 },
+        { 2000, 50999, 0, 50999, 50000, 3000 },  { 2000, 51000, -1, 51000, 51000, 3000 },
+        { 2000, 49990, 99, 50000, 50000, 3000 }, { 2003, 49989, 99, 49986, 49986, 3000 },
+        { 3999, 52999, 2, 53000, 53000, 3000 },  { 4000, 53000, 2, 53000, 53000, 4000 },
+        { 6500, 55500, 2, 55500, 55000, 6000 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct schedule s = { .interval_ms = 1000, .due = at(2000), .aligned = 50000 };
-        assert_int_equal(schedule_turn(&s, at(cases[i].now), cases[i].wall, cases[i].tolerance_ms), cases[i].t);
+        assert_int_equal(schedule_turn(&s, at(cases[i].now), cases[i].wall, cases[i].tolerance_ms),
+                         cases[i].t);
         assert_true(s.aligned == cases[i].aligned && s.due.ms == cases[i].due);
     }
     struct schedule s = { .interval_ms = 1000, .due = at(2000) };

@@ -13,18 +13,25 @@
 static void show_job(struct buf *b, const struct scrape_config *c)
 {
     const struct scrape_limits *l = &c->limits;
-    const uint64_t limits[] = { (uint64_t)l->body_size_bytes, l->samples, l->targets, l->labels, l->label_name_length, l->label_value_length,
+    const uint64_t limits[] = { (uint64_t)l->body_size_bytes,
+                                l->samples,
+                                l->targets,
+                                l->labels,
+                                l->label_name_length,
+                                l->label_value_length,
                                 l->keep_dropped_targets };
     buf_printf(b, "%lld/%lld ", (long long)c->timeout_ms / 1000, (long long)c->interval_ms / 1000);
     for (size_t i = 0; i < c->protocols_count; i++)
         buf_byte(b, "POoTt"[c->protocols[i]]);
-    buf_printf(b, " %s %s", c->validation == NAMES_LEGACY ? "legacy" : "utf8", name_escaping_text(c->escaping).p);
+    buf_printf(b, " %s %s", c->validation == NAMES_LEGACY ? "legacy" : "utf8",
+               name_escaping_text(c->escaping).p);
     for (size_t i = 0; i < ARRAY_LEN(limits); i++)
         if (limits[i])
             buf_printf(b, " %llu", (unsigned long long)limits[i]);
     if (c->has_fallback_protocol)
         buf_printf(b, " else %c", "POoTt"[c->fallback_protocol]);
-    buf_printf(b, "%s%s%s%s", c->native_histograms ? " native" : "", c->always_classic_histograms ? " classic" : "",
+    buf_printf(b, "%s%s%s%s", c->native_histograms ? " native" : "",
+               c->always_classic_histograms ? " classic" : "",
                c->classic_to_nhcb ? " converted" : "", c->extra_metrics ? " extra" : "");
     if (c->failure_log_file.n)
         buf_printf(b, " %.*s", STR_ARG(c->failure_log_file));
@@ -39,8 +46,10 @@ static void expect(const char *const (*cases)[3], size_t n)
         struct buf text = { 0 }, got = { 0 };
         struct config *c;
         struct err err = { 0 };
-        buf_printf(&text, "global: {%s}\nscrape_configs:\n- {job_name: j,\n   %s}\n", cases[i][0], cases[i][1]);
-        if (config_load(buf_view(&text), &(struct config_options){ .path = STR("/etc/tocsin.yml") }, &c, NULL, &err)) {
+        buf_printf(&text, "global: {%s}\nscrape_configs:\n- {job_name: j,\n   %s}\n", cases[i][0],
+                   cases[i][1]);
+        if (config_load(buf_view(&text), &(struct config_options){ .path = STR("/etc/tocsin.yml") },
+                        &c, NULL, &err)) {
             show_job(&got, c->prometheus.jobs[0]);
             config_release(c);
         } else {
@@ -53,12 +62,13 @@ static void expect(const char *const (*cases)[3], size_t n)
 }
 
 #define USUAL "10/60 OoTt utf8 allow-utf-8"
-#define LIMITS(n) \
-    "body_size_limit: " #n "1B, sample_limit: " #n "2, target_limit: " #n "3, label_limit: " #n "4, label_name_length_limit: " #n "5, " \
+#define LIMITS(n)                                                                                  \
+    "body_size_limit: " #n "1B, sample_limit: " #n "2, target_limit: " #n "3, label_limit: " #n    \
+    "4, label_name_length_limit: " #n "5, "                                                        \
     "label_value_length_limit: " #n "6, keep_dropped_targets: " #n "7"
-#define SWITCHES(v) \
-    "scrape_native_histograms: " #v ", always_scrape_classic_histograms: " #v ", convert_classic_histograms_to_nhcb: " #v \
-    ", extra_scrape_metrics: " #v
+#define SWITCHES(v)                                                                                \
+    "scrape_native_histograms: " #v ", always_scrape_classic_histograms: " #v                      \
+    ", convert_classic_histograms_to_nhcb: " #v ", extra_scrape_metrics: " #v
 #define LEGACY "metric_name_validation_scheme: legacy"
 
 static void a_job_inherits_what_it_leaves_open(void **state)
@@ -73,9 +83,12 @@ static void a_job_inherits_what_it_leaves_open(void **state)
         { LIMITS(1), LIMITS(2), USUAL " 21 22 23 24 25 26 27" },
         { SWITCHES(true), "", "10/60 POoTt utf8 allow-utf-8 native classic converted extra" },
         { SWITCHES(true), SWITCHES(false), USUAL },
-        { SWITCHES(false), SWITCHES(true), "10/60 POoTt utf8 allow-utf-8 native classic converted extra" },
-        { "scrape_protocols: [PrometheusText0.0.4, PrometheusProto]", "", "10/60 tP utf8 allow-utf-8" },
-        { "scrape_protocols: [PrometheusProto]", "scrape_protocols: [OpenMetricsText0.0.1]", "10/60 o utf8 allow-utf-8" },
+        { SWITCHES(false), SWITCHES(true),
+          "10/60 POoTt utf8 allow-utf-8 native classic converted extra" },
+        { "scrape_protocols: [PrometheusText0.0.4, PrometheusProto]", "",
+          "10/60 tP utf8 allow-utf-8" },
+        { "scrape_protocols: [PrometheusProto]", "scrape_protocols: [OpenMetricsText0.0.1]",
+          "10/60 o utf8 allow-utf-8" },
         { "", "fallback_scrape_protocol: PrometheusText1.0.0", USUAL " else T" },
         { LEGACY, "", "10/60 OoTt legacy underscores" },
         { "", LEGACY, "10/60 OoTt legacy underscores" },
@@ -83,14 +96,19 @@ static void a_job_inherits_what_it_leaves_open(void **state)
         { "metric_name_escaping_scheme: values", "", "10/60 OoTt utf8 values" },
         { "", LEGACY ", metric_name_escaping_scheme: dots", "10/60 OoTt legacy dots" },
         { "scrape_failure_log_file: g", "", USUAL " /etc/g" },
-        { "scrape_failure_log_file: g", "scrape_failure_log_file: j, tls_config: {ca_file: ca}", USUAL " /etc/j /etc/ca" },
+        { "scrape_failure_log_file: g", "scrape_failure_log_file: j, tls_config: {ca_file: ca}",
+          USUAL " /etc/j /etc/ca" },
     };
     expect(cases, ARRAY_LEN(cases));
 }
 
-#define OF_JOB    " for scrape config with job name \"j\""
-#define SUPPORTED ", supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]"
-#define ESCAPINGS " name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or 'values', got \"x\""
+#define OF_JOB " for scrape config with job name \"j\""
+#define SUPPORTED                                                                                  \
+    ", supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 PrometheusProto PrometheusText0.0.4 " \
+    "PrometheusText1.0.0]"
+#define ESCAPINGS                                                                                  \
+    " name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or "    \
+    "'values', got \"x\""
 
 static void what_cannot_hold_is_refused_with_its_line(void **state)
 {
@@ -98,17 +116,25 @@ static void what_cannot_hold_is_refused_with_its_line(void **state)
     static const char *const cases[][3] = {
         { "", "scrape_timeout: 61s", "3: scrape timeout greater than scrape interval" OF_JOB },
         { "", "scrape_protocols: []", "3: scrape_protocols cannot be empty" OF_JOB },
-        { "", "scrape_protocols: [prometheusproto]", "3: scrape_protocols: unknown scrape protocol prometheusproto" SUPPORTED OF_JOB },
+        { "", "scrape_protocols: [prometheusproto]",
+          "3: scrape_protocols: unknown scrape protocol prometheusproto" SUPPORTED OF_JOB },
         { "", "scrape_protocols: [PrometheusProto, prometheusproto]",
-          "3: duplicated protocol in scrape_protocols, got [PrometheusProto prometheusproto]" OF_JOB },
-        { "", "fallback_scrape_protocol: x", "3: invalid fallback_scrape_protocol" OF_JOB ": unknown scrape protocol x" SUPPORTED },
+          "3: duplicated protocol in scrape_protocols, got [PrometheusProto "
+          "prometheusproto]" OF_JOB },
+        { "", "fallback_scrape_protocol: x",
+          "3: invalid fallback_scrape_protocol" OF_JOB ": unknown scrape protocol x" SUPPORTED },
         { "metric_name_escaping_scheme: x", "", "3: unknown global" ESCAPINGS },
         { "", "metric_name_escaping_scheme: x", "3: unknown scrape config" ESCAPINGS },
-        { LEGACY, "metric_name_escaping_scheme: allow-utf-8", "3: utf8 metric names requested but validation scheme is not set to UTF8" },
-        { "", "relabel_configs: [null]", "4: empty or null target relabeling rule in scrape config" },
-        { "", "metric_relabel_configs: [null]", "4: empty or null metric relabeling rule in scrape config" },
-        { LEGACY, "relabel_configs: [{target_label: a.b}]", "4: \"a.b\" is invalid 'target_label' for replace action" },
-        { LEGACY, "metric_relabel_configs: [{target_label: a.b}]", "4: \"a.b\" is invalid 'target_label' for replace action" },
+        { LEGACY, "metric_name_escaping_scheme: allow-utf-8",
+          "3: utf8 metric names requested but validation scheme is not set to UTF8" },
+        { "", "relabel_configs: [null]",
+          "4: empty or null target relabeling rule in scrape config" },
+        { "", "metric_relabel_configs: [null]",
+          "4: empty or null metric relabeling rule in scrape config" },
+        { LEGACY, "relabel_configs: [{target_label: a.b}]",
+          "4: \"a.b\" is invalid 'target_label' for replace action" },
+        { LEGACY, "metric_relabel_configs: [{target_label: a.b}]",
+          "4: \"a.b\" is invalid 'target_label' for replace action" },
         { "", "static_configs: [{targets: [a/b]}]", "4: \"a/b\" is not a valid hostname" },
         { "", "static_configs: [{targets: [a/b]}], relabel_configs: [{target_label: a}]", USUAL },
     };

@@ -8,11 +8,14 @@
 
 #include <cmocka.h>
 
-static const struct scrape_config job = { .job_name = STR_INIT("j"), .interval_ms = 30000, .timeout_ms = 5000, .classic_to_nhcb = true };
+static const struct scrape_config job = {
+    .job_name = STR_INIT("j"), .interval_ms = 30000, .timeout_ms = 5000, .classic_to_nhcb = true
+};
 
 static struct target *bare_target(void)
 {
-    static struct label v[] = { { STR_INIT("A"), STR_INIT("1") }, { STR_INIT("__address__"), STR_INIT("h") },
+    static struct label v[] = { { STR_INIT("A"), STR_INIT("1") },
+                                { STR_INIT("__address__"), STR_INIT("h") },
                                 { STR_INIT("__scrape_interval__"), STR_INIT("20s") },
                                 { STR_INIT("__scrape_timeout__"), STR_INIT("4s") } };
     return target_new(&job, (struct labels){ v, ARRAY_LEN(v) });
@@ -22,9 +25,11 @@ static void what_its_labels_do_not_say_is_the_jobs(void **state)
 {
     (void)state;
     struct target *t = bare_target();
-    assert_true(t->interval_ms == 20000 && t->timeout_ms == 4000 && t->classic_to_nhcb && !t->native_histograms);
+    assert_true(t->interval_ms == 20000 && t->timeout_ms == 4000 && t->classic_to_nhcb &&
+                !t->native_histograms);
     assert_true(t->visible.n == 1 && t->hash == target_hash(&job, t->labels, &t->memory));
-    assert_true(t->last_scrape.s == WIRE_TIME_ZERO.s && str_eq(target_health_text(t->health), STR("unknown")));
+    assert_true(t->last_scrape.s == WIRE_TIME_ZERO.s &&
+                str_eq(target_health_text(t->health), STR("unknown")));
     target_release(t);
 }
 
@@ -37,8 +42,10 @@ static void the_last_report_stands(void **state)
     target_report(t, (struct wire_time){ 1, 2 }, 0.5, 3, &err);
     const char *text = t->last_error.p;
     target_report(t, (struct wire_time){ 4, 5 }, 1.5, 6, &err);
-    assert_true(t->last_scrape.s == 4 && t->last_scrape.ns == 5 && t->last_duration_s == 1.5 && t->left_out == 6);
-    assert_true(str_eq(target_health_text(t->health), STR("down")) && str_eq(t->last_error, STR("first")) && t->last_error.p == text);
+    assert_true(t->last_scrape.s == 4 && t->last_scrape.ns == 5 && t->last_duration_s == 1.5 &&
+                t->left_out == 6);
+    assert_true(str_eq(target_health_text(t->health), STR("down")) &&
+                str_eq(t->last_error, STR("first")) && t->last_error.p == text);
     err.code = ERR_NONE;
     target_report(t, (struct wire_time){ 7, 8 }, 0, 0, &err);
     assert_true(str_eq(target_health_text(t->health), STR("up")) && !t->last_error.p);
@@ -51,10 +58,15 @@ static void the_last_report_stands(void **state)
 static void an_empty_label_gives_way_to_the_job_and_a_value_must_be_utf8(void **state)
 {
     (void)state;
-    struct label own[] = { { STR("__address__"), STR("h") }, { STR("a"), STR("\xff") }, { STR("b"), STR("") }, { STR("job"), STR("") } };
+    struct label own[] = { { STR("__address__"), STR("h") },
+                           { STR("a"), STR("\xff") },
+                           { STR("b"), STR("") },
+                           { STR("job"), STR("") } };
     struct label shared[] = { { STR("__metrics_path__"), STR("/") }, { STR("b"), STR("1") } };
     const struct labels targets[] = { { own + 2, 2 }, { own, 2 } };
-    const struct target_group g = { .labels = { shared, 2 }, .targets = targets, .targets_count = 2 };
+    const struct target_group g = { .labels = { shared, 2 },
+                                    .targets = targets,
+                                    .targets_count = 2 };
     struct arena a;
     struct labels ls;
     struct err err;

@@ -55,7 +55,9 @@ static void state(void)
         const struct ulid u = spy_ulid(scenario_word(i));
         if (scenario_has("list"))
             scenario_say("%s %s", u.text,
-                         shipper_list_lacks(site.fs, scenario_option("list"), &u) ? "is lacking" : "is not lacking");
+                         shipper_list_lacks(site.fs, scenario_option("list"), &u)
+                             ? "is lacking"
+                             : "is not lacking");
         else
             scenario_say("%s %s%s", u.text, shipper_needs(s, &u) ? "is needed" : "is done with",
                          shipper_is_stuck(s, &u) ? ", stuck" : "");

@@ -28,7 +28,8 @@ static struct fixture *fixture_of(struct bucket *b)
 {
     return container_of(b, struct fixture, base);
 }
-static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
+static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                struct err *err)
 {
     return bucket_get(fixture_of(b)->under, name, at, n, out, err);
 }
@@ -40,7 +41,8 @@ static bool put(struct bucket *b, struct str name, struct str bytes, struct err 
 {
     return bucket_put(fixture_of(b)->under, name, bytes, err);
 }
-static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
+static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                     struct err *err)
 {
     struct fixture *f = fixture_of(b);
     if (f->vanish.n && !fs_remove_tree(memfs_fs(f->disk), f->vanish, err))
@@ -53,18 +55,24 @@ static bool take(struct bucket *b, struct str name, struct err *err)
 {
     return bucket_remove(fixture_of(b)->under, name, err);
 }
-static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err)
 {
     return bucket_list(fixture_of(b)->under, folder, recursive, visit, arg, err);
 }
-static const struct bucket_ops ops = { .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list };
+static const struct bucket_ops ops = {
+    .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
+};
 
-static void give(struct fixture *f, const char *name, int from_h, int to_h, int level, const char *sources)
+static void give(struct fixture *f, const char *name, int from_h, int to_h, int level,
+                 const char *sources)
 {
     struct buf meta = { 0 }, path = { 0 };
-    buf_printf(&meta, "{\"ulid\": \"%s\", \"minTime\": %d, \"maxTime\": %d, \"version\": 1, \"stats\": {\"numSamples\": %d},"
-                      " \"compaction\": {\"level\": %d, \"sources\": [%s]}}", name, from_h * 3600000, to_h * 3600000, level ? 5 : 0,
-               level ? level : 1, sources);
+    buf_printf(&meta,
+               "{\"ulid\": \"%s\", \"minTime\": %d, \"maxTime\": %d, \"version\": 1, \"stats\": "
+               "{\"numSamples\": %d},"
+               " \"compaction\": {\"level\": %d, \"sources\": [%s]}}",
+               name, from_h * 3600000, to_h * 3600000, level ? 5 : 0, level ? level : 1, sources);
     buf_printf(&path, "tsdb/%s/meta.json", name);
     memfs_put(f->disk, buf_view(&path), buf_view(&meta));
     buf_reset(&path);
@@ -79,10 +87,16 @@ static void give(struct fixture *f, const char *name, int from_h, int to_h, int 
 
 static void begin(struct fixture *f)
 {
-    *f = (struct fixture){ .disk = memfs_new(), .base = { .ops = &ops }, .refuse = STR_EMPTY, .vanish = STR_EMPTY };
+    *f = (struct fixture){
+        .disk = memfs_new(), .base = { .ops = &ops }, .refuse = STR_EMPTY, .vanish = STR_EMPTY
+    };
     f->under = bucket_in_folder(memfs_fs(f->disk), STR("bucket"));
-    f->o = (struct shipper_options){ .fs = memfs_fs(f->disk), .dir = STR("tsdb"), .file_name = STR_EMPTY, .bucket = &f->base,
-                                     .source = STR("sidecar"), .staged = true };
+    f->o = (struct shipper_options){ .fs = memfs_fs(f->disk),
+                                     .dir = STR("tsdb"),
+                                     .file_name = STR_EMPTY,
+                                     .bucket = &f->base,
+                                     .source = STR("sidecar"),
+                                     .staged = true };
     give(f, ONE, 2, 4, 1, "\"" ONE "\"");
     give(f, TWO, 0, 2, 1, "\"" TWO "\""); /* the older one */
 }
@@ -135,11 +149,13 @@ static void each_block_goes_once_and_the_list_is_thanoss(void **state)
     assert_int_equal(ship(&f, &err), 2);
     assert_true(arrived(&f, ONE) && arrived(&f, TWO) && !needs(&f, ONE));
     assert_true(memfs_get(f.disk, STR("tsdb/thanos.shipper.json"), &text));
-    assert_string_equal(text.p, "{\n\t\"version\": 1,\n\t\"uploaded\": [\n\t\t\"" TWO "\",\n\t\t\"" ONE "\"\n\t]\n}\n");
+    assert_string_equal(text.p, "{\n\t\"version\": 1,\n\t\"uploaded\": [\n\t\t\"" TWO
+                                "\",\n\t\t\"" ONE "\"\n\t]\n}\n");
     assert_false(fs_exists(memfs_fs(f.disk), STR("tsdb/thanos/upload/" ONE)));
     struct ulid one, big;
     assert_true(ulid_parse(STR(ONE), &one) && ulid_parse(STR(BIG), &big));
-    assert_false(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &one) || shipper_list_lacks(f.o.fs, STR("none"), &big));
+    assert_false(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &one) ||
+                 shipper_list_lacks(f.o.fs, STR("none"), &big));
     assert_true(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &big));
     /* The compactor has removed it since. */
     assert_true(bucket_remove_folder(f.under, STR(ONE), &err));
@@ -222,8 +238,8 @@ static void compacted_blocks_go_if_the_bucket_has_nothing_of_them(void **state)
         bool goes;
     } rows[] = {
         { 4, 10, "\"01HX0000000000000000000008\"", true },
-        { 0, 4, "\"" ONE "\", \"" TWO "\"", false },                        /* it is there already */
-        { 0, 10, "\"" ONE "\", \"01HX0000000000000000000008\"", false },     /* it would overlap */
+        { 0, 4, "\"" ONE "\", \"" TWO "\"", false },                     /* it is there already */
+        { 0, 10, "\"" ONE "\", \"01HX0000000000000000000008\"", false }, /* it would overlap */
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct fixture f;

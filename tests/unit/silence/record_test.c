@@ -1,9 +1,9 @@
 /* Silences as bytes (docs/formats/snapshots.md), as the store takes them from peers and writes them. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/pb_literal.h"
 #include "lib/silence_match.h"
@@ -22,8 +22,8 @@ struct world {
 
 static void begin(struct world *w, int64_t size_bytes_max)
 {
-    *w = (struct world){ .st = silence_store_new(
-                             &(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
+    *w = (struct world){ .st = silence_store_new(&(struct silence_options){
+                             .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
     w->row = silence_store_replica(w->st);
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
@@ -37,8 +37,9 @@ static void end(struct world *w)
 /* The silence "i" with these further fields, and these beside it. */
 static const struct silence *take(struct world *w, const char *fields, const char *beside)
 {
-    assert_true(silence_store_load(w->st, pb_literal(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
-                                   NULL, &w->err));
+    assert_true(silence_store_load(
+        w->st, pb_literal(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
+        NULL, &w->err));
     return silence_store_get(w->st, STR("i"));
 }
 
@@ -62,7 +63,8 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
                                  .ends_at = { 500, 7 },
                                  .created_by = STR("me"),
                                  .annotations = { &note, 1 } };
-    for (int comment = 0; comment < 24; comment++) /* around the size at which the length of the message gets longer */
+    for (int comment = 0; comment < 24;
+         comment++) /* around the size at which the length of the message gets longer */
         for (int64_t less = 0; less < 2; less++) {
             struct world w;
             struct silence_changes c;
@@ -72,22 +74,28 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
             spec.comment = arena_printf(&w.arena, "%*s", comment, "");
             const char *rest =
                 arena_printf(&w.arena,
-                             "3{1=10} 4{1=500 2=7} 5{1=10} 8'me' %s%*s%s 10{1'k' 2'v'} 11{1" A "1{1=2 2'b'}} "
+                             "3{1=10} 4{1=500 2=7} 5{1=10} 8'me' %s%*s%s 10{1'k' 2'v'} 11{1" A
+                             "1{1=2 2'b'}} "
                              "11{1{1=1 2'c' 3'y'} 1{1=3 2'd' 3'z'}}} 2{1=600 2=7}%c",
                              comment ? "9'" : "", comment, "", comment ? "'" : "", 0)
                     .p;
             const int64_t size = (int64_t)pb_literal(&w.arena, "1{1'%36s' %s", "", rest).n;
             silence_store_free(w.st);
-            w.st =
-                silence_store_new(&(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size - less });
+            w.st = silence_store_new(
+                &(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size - less });
             rng_seed(&rng, 1);
-            assert_int_equal(silence_store_set(w.st, (struct wire_time){ 10, 0 }, &spec, &rng, id, &c, &w.err), !less);
+            assert_int_equal(
+                silence_store_set(w.st, (struct wire_time){ 10, 0 }, &spec, &rng, id, &c, &w.err),
+                !less);
             if (less)
-                expect_bytes(err_text(&w.err),
-                             arena_printf(&w.arena, "silence exceeded maximum size: %d bytes (limit: %d bytes)",
-                                          (int)size, (int)size - 1));
+                expect_bytes(
+                    err_text(&w.err),
+                    arena_printf(&w.arena,
+                                 "silence exceeded maximum size: %d bytes (limit: %d bytes)",
+                                 (int)size, (int)size - 1));
             else
-                expect_bytes(c.v[0].silence->record, pb_literal(&w.arena, "1{1'%.36s' 2" A "2{1=2 2'b'} %s", id, rest));
+                expect_bytes(c.v[0].silence->record,
+                             pb_literal(&w.arena, "1{1'%.36s' 2" A "2{1=2 2'b'} %s", id, rest));
             silence_changes_deinit(&c);
             end(&w);
         }
@@ -99,24 +107,28 @@ static void every_field_is_read(void **state)
     struct world w;
     struct buf text = { 0 };
     begin(&w, 0);
-    const struct silence *s =
-        take(&w,
-             "8'me' 9'why' 11{1" A "9=1 1" B "} 11{1{1=1 2'c' 3'z+'} 1{1=3 1'no type' 2'd' 2=5}} "
-             "10{1'm' 2'1'} 10{1'z' 2'2'} 10{1'a'} 10{1'm' 2'3'} 10{1'n' 2'4' 3'\xff'} 10{1'a' 2'5'}",
-             "");
+    const struct silence *s = take(
+        &w,
+        "8'me' 9'why' 11{1" A "9=1 1" B "} 11{1{1=1 2'c' 3'z+'} 1{1=3 1'no type' 2'd' 2=5}} "
+        "10{1'm' 2'1'} 10{1'z' 2'2'} 10{1'a'} 10{1'm' 2'3'} 10{1'n' 2'4' 3'\xff'} 10{1'a' 2'5'}",
+        "");
     assert_true(s->starts_at.s == 10 && s->ends_at.s == 500 && s->updated_at.s == 10 && !s->inert &&
                 s->sets_count == 2);
     buf_printf(&text, "%.*s %.*s ", STR_ARG(s->created_by), STR_ARG(s->comment));
     matchers_write(&text, &s->sets[0]);
     matchers_write(&text, &s->sets[1]);
     labels_write(&text, s->annotations);
-    assert_string_equal(text.p, "me why {a=\"x\",b!=\"y\"}{c=~\"z+\",d!~\"\"}{a=\"5\", m=\"3\", n=\"4\", z=\"2\"}");
-    assert_true(
-        silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") }, { STR("d"), STR("1") } }, 2 }));
-    assert_false(silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") } }, 1 }));
+    assert_string_equal(
+        text.p, "me why {a=\"x\",b!=\"y\"}{c=~\"z+\",d!~\"\"}{a=\"5\", m=\"3\", n=\"4\", z=\"2\"}");
+    assert_true(silence_matches(
+        s,
+        (struct labels){ (struct label[]){ { STR("c"), STR("zz") }, { STR("d"), STR("1") } }, 2 }));
+    assert_false(
+        silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") } }, 1 }));
     assert_true(silence_has_matchers(s, &s->sets[1]));
     assert_false(silence_has_matchers(
-        s, &(struct matchers){ (struct matcher[]){ s->sets[0].v[0], { MATCH_EQ, STR("e"), STR("x"), NULL } }, 2 }));
+        s, &(struct matchers){
+               (struct matcher[]){ s->sets[0].v[0], { MATCH_EQ, STR("e"), STR("x"), NULL } }, 2 }));
     buf_deinit(&text);
     end(&w);
 }
@@ -128,19 +140,23 @@ static void a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_com
     static const char *const cases[][2] = {
         { "2" A UNKNOWN, NULL },
         { "11{9=1 1" A "1" B "} 2" A "8'me' 2" B "11{1" B "}", NULL },
-        { "11{1" A "} 11{1" B "} 8'me' " UNKNOWN, "2" A "1'i' " TIMES "11{1" A "} 11{1" B "} 8'me' " UNKNOWN },
+        { "11{1" A "} 11{1" B "} 8'me' " UNKNOWN,
+          "2" A "1'i' " TIMES "11{1" A "} 11{1" B "} 8'me' " UNKNOWN },
         { "2" B "11{1" A "}", "2" A "1'i' " TIMES "11{1" A "}" },
         { "2" A "11{1" A "1" B "}", "2" A "2" B "1'i' " TIMES "11{1" A "1" B "}" },
         { "2" A "2" B "11{1" A "}", "2" A "1'i' " TIMES "11{1" A "}" },
-        { "2" A "8'x' 9'y' 7{1'me' 2'why' 3{1=5}} 7{1'other'}", "1'i' " TIMES "2" A "8'me' 9'why'" },
+        { "2" A "8'x' 9'y' 7{1'me' 2'why' 3{1=5}} 7{1'other'}",
+          "1'i' " TIMES "2" A "8'me' 9'why'" },
         { "2" A "9'y' 7{1'me'}", "1'i' " TIMES "2" A "8'me'" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w, 0);
         const struct silence *s = take(&w, cases[i][0], "3=4");
-        expect_bytes(s->record, cases[i][1] ? pb_literal(&w.arena, "1{%s} 2{1=600} 3=4", cases[i][1])
-                                            : pb_literal(&w.arena, "1{1'i' " TIMES "%s} 2{1=600} 3=4", cases[i][0]));
+        expect_bytes(s->record,
+                     cases[i][1]
+                         ? pb_literal(&w.arena, "1{%s} 2{1=600} 3=4", cases[i][1])
+                         : pb_literal(&w.arena, "1{1'i' " TIMES "%s} 2{1=600} 3=4", cases[i][0]));
         end(&w);
     }
 }
@@ -155,8 +171,9 @@ static void an_end_keeps_all_that_the_record_had(void **state)
     assert_true(silence_store_expire(w.st, (struct wire_time){ 20, 0 }, STR("i"), &c, &w.err));
     expect_bytes(c.v[0].silence->record,
                  pb_literal(&w.arena,
-                         "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} %s} 2{1=120} 3=4",
-                         UNKNOWN));
+                            "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A
+                            "} %s} 2{1=120} 3=4",
+                            UNKNOWN));
     assert_int_equal(c.v[0].expires_at.s, 120);
     silence_changes_deinit(&c);
     end(&w);
@@ -203,7 +220,8 @@ static void damage_anywhere_refuses_the_record(void **state)
     }
     assert_false(w.row.check(pb_literal(&w.arena, "{1=1 2{}}"), &w.err));
     assert_string_equal(w.err.text, "record without silence");
-    assert_true(w.row.check(pb_literal(&w.arena, "{1{2{4'\xff'} 11{2'\xff'} 99'\xff'} 2=1}"), &w.err));
+    assert_true(
+        w.row.check(pb_literal(&w.arena, "{1{2{4'\xff'} 11{2'\xff'} 99'\xff'} 2=1}"), &w.err));
     end(&w);
 }
 
@@ -225,14 +243,17 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
         for (size_t n = 1; n <= cases[i].most + 1; n++) {
             buf_c(&text, cases[i].each);
             if (n >= cases[i].most)
-                assert_int_equal(
-                    w.row.check(pb_literal(&w.arena, "{1{%s%s%s}}", cases[i].before, text.p, cases[i].after), &w.err),
-                    n == cases[i].most);
+                assert_int_equal(w.row.check(pb_literal(&w.arena, "{1{%s%s%s}}", cases[i].before,
+                                                        text.p, cases[i].after),
+                                             &w.err),
+                                 n == cases[i].most);
         }
         assert_string_equal(w.err.text, "silence: too many matchers or annotations");
     }
-    assert_true(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 7, ""), &w.err));
-    assert_false(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 6, ""), &w.err));
+    assert_true(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 7, ""),
+                            &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 6, ""),
+                             &w.err));
     assert_string_equal(w.err.text, "silence too large: 4194305 bytes");
     buf_deinit(&text);
     end(&w);
@@ -248,8 +269,9 @@ static void one_bad_matcher_hides_the_silence_whatever_follows_it(void **state)
         begin(&w, 0);
         assert_null(take(&w, bad[i], ""));
         assert_int_equal(silence_store_count(w.st), 1);
-        assert_int_equal(silence_store_match(w.st, (struct wire_time){ 20, 0 },
-                                             (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, NULL, 0),
+        assert_int_equal(silence_store_match(
+                             w.st, (struct wire_time){ 20, 0 },
+                             (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, NULL, 0),
                          0);
         end(&w);
     }
@@ -270,8 +292,9 @@ static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_o
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w, 0);
-        struct str bytes = pb_literal(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
-                                   cases[i].id_bytes, "", cases[i].updated_s, cases[i].expires_s);
+        struct str bytes =
+            pb_literal(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
+                       cases[i].id_bytes, "", cases[i].updated_s, cases[i].expires_s);
         w.row.merge(w.st, (struct wire_time){ 20, 0 }, bytes, 10, NULL, NULL);
         assert_int_equal(silence_store_count(w.st), cases[i].merged);
         assert_true(silence_store_load(w.st, bytes, NULL, NULL, &w.err));
@@ -288,19 +311,22 @@ static void merges_are_counted_and_cut_by_the_weight_of_records(void **state)
     begin(&w, 0);
     const struct silence_stats *stats = silence_store_stats(w.st);
     for (int bytes = 700; bytes <= 701; bytes++) {
-        struct str record = pb_literal(&w.arena, "{1{1'%d' 2" A "9'%*s'} 2{1=99}}", bytes, bytes - 25, "");
+        struct str record =
+            pb_literal(&w.arena, "{1{1'%d' 2" A "9'%*s'} 2{1=99}}", bytes, bytes - 25, "");
         assert_int_equal(record.n, bytes);
         w.row.merge(w.st, now, record, 1, NULL, NULL);
         assert_int_equal(counter_get(&stats->propagated), 1);
     }
     for (int bytes = 511; bytes <= 512; bytes++) { /* from there on it counts twice */
-        struct str three =
-            pb_literal(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6, "", bytes - 6, "", bytes - 6, "");
-        assert_int_equal(w.row.merge(w.st, now, three, 2, NULL, NULL), (bytes == 511 ? 2 : 1) * (bytes + 2));
+        struct str three = pb_literal(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6,
+                                      "", bytes - 6, "", bytes - 6, "");
+        assert_int_equal(w.row.merge(w.st, now, three, 2, NULL, NULL),
+                         (bytes == 511 ? 2 : 1) * (bytes + 2));
     }
     struct str bad = pb_literal(&w.arena, "{1{1'a' 2{1=9}} 2{1=99}} {1{1'b' 2{1=9}} 2{1=99}}");
     assert_int_equal(w.row.merge(w.st, now, bad, 100, NULL, NULL), bad.n / 2);
-    assert_true(counter_get(&stats->compile_errors_index) == 1 && counter_get(&stats->compile_errors_load) == 0);
+    assert_true(counter_get(&stats->compile_errors_index) == 1 &&
+                counter_get(&stats->compile_errors_load) == 0);
     silence_store_collect(w.st, now);
     assert_true(gauge_get(&stats->state_size) == 3 && gauge_get(&stats->matcher_index_size) == 2 &&
                 gauge_get(&stats->version_index_size) == 2);

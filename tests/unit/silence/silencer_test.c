@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "lib/alloc_count.h"
@@ -48,21 +48,31 @@ static struct alert_slot *put(struct world *w, int i, int64_t now, int64_t end_s
     char instance[24], job[24];
     (void)snprintf(instance, sizeof instance, "i%d", i);
     (void)snprintf(job, sizeof job, "j%d", i % 5);
-    struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), str_c(instance) }, { STR("job"), str_c(job) } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 3), .generator_url = STR_EMPTY, .starts_at = at(now - 1),
-                               .ends_at = at(end_s), .updated_at = at(now) };
+    struct label l[] = { { STR("alertname"), STR("A") },
+                         { STR("instance"), str_c(instance) },
+                         { STR("job"), str_c(job) } };
+    struct alert_spec spec = { .labels = labels_normalize(l, 3),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = at(now - 1),
+                               .ends_at = at(end_s),
+                               .updated_at = at(now) };
     struct alert_slot *s;
     alert_store_put(w->alerts, at(now), &spec, &s);
     return s;
 }
 
-static void silence(struct world *w, int64_t now, enum match_op op, const char *name, const char *value, int64_t start,
-                    int64_t end_s)
+static void silence(struct world *w, int64_t now, enum match_op op, const char *name,
+                    const char *value, int64_t start, int64_t end_s)
 {
     struct matcher m = { .op = op, .name = str_c(name), .value = str_c(value) };
     struct matchers set = { &m, 1 };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &set, .sets_count = 1, .starts_at = at(start),
-                                 .ends_at = at(end_s), .created_by = STR_EMPTY, .comment = STR_EMPTY };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = at(start),
+                                 .ends_at = at(end_s),
+                                 .created_by = STR_EMPTY,
+                                 .comment = STR_EMPTY };
     struct silence_changes c;
     assert_true(silence_store_set(w->silences, at(now), &spec, &w->rng, w->id, &c, &w->err));
     silence_store_apply(w->silences, &c);
@@ -132,7 +142,8 @@ static void answer_that_is_known_costs_no_search_and_no_memory(void **state)
     while (silencer_step(w.sl, 10))
         continue;
     muted(&w, 1, s);
-    uint64_t queries = counter_get(&silence_store_stats(w.silences)->queries), allocations = alloc_count();
+    uint64_t queries = counter_get(&silence_store_stats(w.silences)->queries),
+             allocations = alloc_count();
     assert_int_equal(muted(&w, 2, s), 1);
     assert_int_equal(counter_get(&silence_store_stats(w.silences)->queries), queries);
     assert_int_equal(alloc_count() - allocations, 0);
@@ -190,10 +201,12 @@ static size_t expected(struct world *w, int64_t now, const struct alert_slot *s)
 static void random_silence(struct world *w, int64_t now)
 {
     char value[24];
-    int64_t start = now + (int64_t)rng_below(&w->rng, 30), end_s = start + (int64_t)rng_below(&w->rng, 200);
+    int64_t start = now + (int64_t)rng_below(&w->rng, 30),
+            end_s = start + (int64_t)rng_below(&w->rng, 200);
     switch (rng_below(&w->rng, 6)) {
     case 0:
-        (void)snprintf(value, sizeof value, "i%d|i%d", (int)rng_below(&w->rng, ALERTS), (int)rng_below(&w->rng, ALERTS));
+        (void)snprintf(value, sizeof value, "i%d|i%d", (int)rng_below(&w->rng, ALERTS),
+                       (int)rng_below(&w->rng, ALERTS));
         silence(w, now, MATCH_RE, "instance", value, start, end_s);
         break;
     case 1:
@@ -225,9 +238,13 @@ static void random_change(struct world *w, int64_t now)
         if (rng_below(&w->rng, 2)) {
             assert_true(silence_store_expire(w->silences, at(now), s->id, &c, &w->err));
         } else {
-            struct silence_spec spec = { .id = s->id, .sets = s->sets, .sets_count = s->sets_count,
-                                         .starts_at = s->starts_at, .ends_at = at(now + 100),
-                                         .created_by = STR_EMPTY, .comment = STR_EMPTY };
+            struct silence_spec spec = { .id = s->id,
+                                         .sets = s->sets,
+                                         .sets_count = s->sets_count,
+                                         .starts_at = s->starts_at,
+                                         .ends_at = at(now + 100),
+                                         .created_by = STR_EMPTY,
+                                         .comment = STR_EMPTY };
             (void)!silence_store_set(w->silences, at(now), &spec, &w->rng, w->id, &c, &w->err);
         }
         silence_store_apply(w->silences, &c);
@@ -360,7 +377,8 @@ static void an_alert_is_muted_by_any_of_more_silences_than_it_remembers(void **s
 }
 
 /* A query takes one expired silence out of the index; the other one stays there, and is news all the same. */
-static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither(void **state)
+static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither(
+    void **state)
 {
     (void)state;
     for (size_t prolonged = 0; prolonged < 2; prolonged++) {
@@ -376,7 +394,10 @@ static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_k
         steps_of(&w, 10);
         struct alert_slot *s = put(&w, 1, 20, 900);
         assert_int_equal(muted(&w, 20, s), 0);
-        struct str record = pb_literal(&a, "{1{1'%.36s' 2{2'instance' 3'i1'} 4{1=1767226500} 5{1=1767225630}} 2{1=1767229999}}", ids[prolonged].p);
+        struct str record = pb_literal(
+            &a,
+            "{1{1'%.36s' 2{2'instance' 3'i1'} 4{1=1767226500} 5{1=1767225630}} 2{1=1767229999}}",
+            ids[prolonged].p);
         silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
         assert_int_equal(muted(&w, 30, s), 1);
         arena_deinit(&a);
@@ -387,7 +408,8 @@ static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_k
 static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better(void **state)
 {
     (void)state;
-    static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}", "2{2'job' 3'j1'} 4{1=1767226500}" };
+    static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}",
+                                         "2{2'job' 3'j1'} 4{1=1767226500}" };
     for (size_t i = 0; i < 3 * ARRAY_LEN(later); i++) {
         struct world w;
         struct arena a;
@@ -400,7 +422,8 @@ static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_
         if (i % 3 == 1)
             steps_of(&w, 10);
         assert_int_equal(muted(&w, i % 3 ? 20 : 5, s), !(i % 3));
-        struct str record = pb_literal(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 3]);
+        struct str record =
+            pb_literal(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 3]);
         silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
         assert_int_equal(muted(&w, 30, s), 1);
         steps_of(&w, 10);
@@ -424,7 +447,9 @@ static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
     struct alert_slot *s = put(&w, 1, 0, 900);
     for (int i = 0; i < 4; i++) {
         const bool compiles = i % 2 == 0;
-        struct str record = pb_literal(&a, "{1{1'id' 2{1=%d 2'job' 3'j1'} 4{1=1767226500} 5{1=%d}} 2{1=1767229999}}", compiles ? 0 : 9, i);
+        struct str record = pb_literal(
+            &a, "{1{1'id' 2{1=%d 2'job' 3'j1'} 4{1=1767226500} 5{1=%d}} 2{1=1767229999}}",
+            compiles ? 0 : 9, i);
         silence_store_replica(w.silences).merge(w.silences, at(0), record, 1, NULL, NULL);
         assert_int_equal(silencer_get(w.sl, STR("id")) != NULL, compiles);
         assert_int_equal(muted(&w, 0, s), compiles);
@@ -470,20 +495,28 @@ static void only_what_may_mute_more_than_before_is_matched_and_once(void **state
         const char *matchers;
         int ends_s;
         bool pending;
-    } records[] = { { "2{2'job' 3'j1'}", 500, true }, { "2{2'job' 3'j1'}", 500, false }, { "2{2'job' 3'j1'}", 499, false },
-                    { "2{2'job' 3'j1'}", 500, true }, { "11{}", 600, false },            { "2{2'job' 3'j2'}", 400, true } };
+    } records[] = { { "2{2'job' 3'j1'}", 500, true },
+                    { "2{2'job' 3'j1'}", 500, false },
+                    { "2{2'job' 3'j1'}", 499, false },
+                    { "2{2'job' 3'j1'}", 500, true },
+                    { "11{}", 600, false },
+                    { "2{2'job' 3'j2'}", 400, true } };
     struct world w;
     struct arena a;
     begin(&w);
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < ARRAY_LEN(records); i++) {
-        struct str record = pb_literal(&a, "{1{1'id' %s 4{1=%d} 5{1=%zu}} 2{1=999}}", records[i].matchers, records[i].ends_s, i);
+        struct str record = pb_literal(&a, "{1{1'id' %s 4{1=%d} 5{1=%zu}} 2{1=999}}",
+                                       records[i].matchers, records[i].ends_s, i);
         assert_true(silence_store_load(w.silences, record, NULL, NULL, &w.err));
         assert_int_equal(silencer_pending(w.sl), records[i].pending);
         assert_int_equal(steps_of(&w, 1), 1);
     }
     for (int ends_s = 700; ends_s <= 701; ends_s++)
-        assert_true(silence_store_load(w.silences, pb_literal(&a, "{1{1'id' 2{2'job' 3'j2'} 4{1=%d} 5{1=9}} 2{1=999}}", ends_s), NULL, NULL, &w.err));
+        assert_true(silence_store_load(
+            w.silences,
+            pb_literal(&a, "{1{1'id' 2{2'job' 3'j2'} 4{1=%d} 5{1=9}} 2{1=999}}", ends_s), NULL,
+            NULL, &w.err));
     assert_int_equal(steps_of(&w, 1), 1);
     arena_deinit(&a);
     end(&w);
@@ -499,8 +532,11 @@ static void the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_togethe
         muted(&w, 0, put(&w, i, 0, 900));
     for (size_t more = 0; more < 2; more++) {
         struct matcher v[] = { { MATCH_EQ, STR("alertname"), STR("A"), NULL },
-                               { MATCH_RE, STR("instance"), more ? STR("i1|i2") : STR("i1|none"), NULL } };
-        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v + 1, 1 } }, .sets_count = 2, .ends_at = at(500) };
+                               { MATCH_RE, STR("instance"), more ? STR("i1|i2") : STR("i1|none"),
+                                 NULL } };
+        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v + 1, 1 } },
+                                           .sets_count = 2,
+                                           .ends_at = at(500) };
         struct silence_changes c;
         assert_true(silence_store_set(w.silences, at(0), &spec, &w.rng, w.id, &c, &w.err));
         silence_store_apply(w.silences, &c);
@@ -543,9 +579,11 @@ int main(void)
         cmocka_unit_test(a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most),
         cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
         cmocka_unit_test(up_to_eight_new_silences_are_tried_and_more_are_looked_up),
-        cmocka_unit_test(whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
+        cmocka_unit_test(
+            whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
         cmocka_unit_test(an_alert_is_muted_by_any_of_more_silences_than_it_remembers),
-        cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
+        cmocka_unit_test(
+            a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
         cmocka_unit_test(a_silence_mutes_only_while_its_latest_record_compiles),
         cmocka_unit_test(an_alert_remembers_256_silences_and_of_more_those_that_are_active),
         cmocka_unit_test(only_what_may_mute_more_than_before_is_matched_and_once),

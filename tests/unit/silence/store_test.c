@@ -1,11 +1,11 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
-#include "silence/silence.h"
 #include "lib/silence_match.h"
+#include "silence/silence.h"
 #include "wire/pb.h"
 #include "wire/pb_time.h"
 
@@ -51,11 +51,17 @@ static struct matcher m(enum match_op op, const char *name, const char *value)
 }
 
 /* Sets a silence over one matcher. */
-static bool set_matcher(struct world *w, int64_t now, const char *id, struct matcher matcher, int64_t start, int64_t end_s)
+static bool set_matcher(struct world *w, int64_t now, const char *id, struct matcher matcher,
+                        int64_t start, int64_t end_s)
 {
     struct matchers set = { &matcher, 1 };
-    struct silence_spec spec = { .id = str_c(id), .sets = &set, .sets_count = 1, .starts_at = at(start),
-                                 .ends_at = at(end_s), .created_by = STR("me"), .comment = STR("why") };
+    struct silence_spec spec = { .id = str_c(id),
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = at(start),
+                                 .ends_at = at(end_s),
+                                 .created_by = STR("me"),
+                                 .comment = STR("why") };
     silence_changes_deinit(&w->changes);
     bool ok = silence_store_set(w->st, at(now), &spec, &w->rng, w->id, &w->changes, &w->err);
     if (ok)
@@ -63,7 +69,8 @@ static bool set_matcher(struct world *w, int64_t now, const char *id, struct mat
     return ok;
 }
 
-static bool set(struct world *w, int64_t now, const char *id, const char *value, int64_t start, int64_t end_s)
+static bool set(struct world *w, int64_t now, const char *id, const char *value, int64_t start,
+                int64_t end_s)
 {
     return set_matcher(w, now, id, m(MATCH_EQ, "a", value), start, end_s);
 }
@@ -106,19 +113,26 @@ static void invalid_silences_are_refused_in_upstreams_words(void **state)
         enum match_op op;
         const char *name, *value, *want;
     } rows[] = {
-        { MATCH_EQ, "a", "", "invalid silence: matcher set 0: at least one matcher must not match the empty string" },
-        { MATCH_RE, "a", ".*", "invalid silence: matcher set 0: at least one matcher must not match the empty string" },
-        { MATCH_RE, "a", "(", "invalid silence: invalid label matcher 0 in set 0: invalid regular expression \"(\": error "
-                              "parsing regexp: missing closing ): `(`" },
-        { MATCH_EQ, "", "x", "invalid silence: invalid label matcher 0 in set 0: invalid label name \"\"" },
-        { MATCH_EQ, "a", "\xff", "invalid silence: invalid label matcher 0 in set 0: invalid label value \"\\xff\"" },
+        { MATCH_EQ, "a", "",
+          "invalid silence: matcher set 0: at least one matcher must not match the empty string" },
+        { MATCH_RE, "a", ".*",
+          "invalid silence: matcher set 0: at least one matcher must not match the empty string" },
+        { MATCH_RE, "a", "(",
+          "invalid silence: invalid label matcher 0 in set 0: invalid regular expression \"(\": "
+          "error "
+          "parsing regexp: missing closing ): `(`" },
+        { MATCH_EQ, "", "x",
+          "invalid silence: invalid label matcher 0 in set 0: invalid label name \"\"" },
+        { MATCH_EQ, "a", "\xff",
+          "invalid silence: invalid label matcher 0 in set 0: invalid label value \"\\xff\"" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_false(set_matcher(&w, 0, "", m(rows[i].op, rows[i].name, rows[i].value), 0, 500));
         assert_string_equal(w.err.text, rows[i].want);
         assert_int_equal(w.err.code, ERR_INVALID);
     }
-    assert_true(set_matcher(&w, 0, "", m(MATCH_NE, "a", ""), 0, 500)); /* negative ones never count as empty */
+    assert_true(set_matcher(&w, 0, "", m(MATCH_NE, "a", ""), 0,
+                            500)); /* negative ones never count as empty */
     assert_false(set(&w, 0, "", "x", 10, 5));
     assert_string_equal(w.err.text, "invalid silence: end time must not be before start time");
     struct silence_spec spec = { .id = STR_EMPTY, .starts_at = at(0), .ends_at = at(9) };
@@ -181,7 +195,8 @@ static void pending_silence_is_updated_in_place_if_it_stays_pending(void **state
     assert_true(set(&w, 20, id, "x", 10, 600)); /* a start in the past: a new one */
     assert_memory_not_equal(w.id, id, SILENCE_ID_TEXT);
     const struct silence *old = get(&w, str_c(id));
-    assert_int_equal(wire_time_cmp(old->starts_at, at(20)), 0); /* expired while pending: both ends are now */
+    assert_int_equal(wire_time_cmp(old->starts_at, at(20)),
+                     0); /* expired while pending: both ends are now */
     assert_int_equal(wire_time_cmp(old->ends_at, at(20)), 0);
     end(&w);
 }
@@ -215,11 +230,17 @@ static void a_plan_changes_nothing_until_it_is_applied(void **state)
     silence_changes_deinit(&c);
     assert_int_equal(silence_state_at(get(&w, str_of(id, sizeof id)), at(11)), SILENCE_ACTIVE);
     /* What is planned counts in the limit. */
-    struct silence_store *st = silence_store_new(&(struct silence_options){ .retention_ms = 1000, .silences_max = 1 });
+    struct silence_store *st =
+        silence_store_new(&(struct silence_options){ .retention_ms = 1000, .silences_max = 1 });
     struct matcher matcher = m(MATCH_EQ, "a", "b");
     struct matchers sets = { &matcher, 1 };
-    struct silence_spec spec = { .id = STR_EMPTY, .sets = &sets, .sets_count = 1, .starts_at = at(0), .ends_at = at(9),
-                                 .created_by = STR_EMPTY, .comment = STR_EMPTY };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &sets,
+                                 .sets_count = 1,
+                                 .starts_at = at(0),
+                                 .ends_at = at(9),
+                                 .created_by = STR_EMPTY,
+                                 .comment = STR_EMPTY };
     assert_true(silence_store_set(st, at(0), &spec, &w.rng, w.id, &c, &w.err));
     assert_int_equal(silence_store_count(st), 0);
     assert_false(silence_store_set(st, at(0), &spec, &w.rng, w.id, &second, &w.err));
@@ -332,7 +353,8 @@ static void own_change_wins_over_a_clock_that_is_ahead(void **state)
     begin(&w);
     set(&w, 100, "", "x", 0, 500);
     struct silence_changes c;
-    assert_true(silence_store_expire(w.st, at(50), id_of(&w), &c, &w.err)); /* our clock went back */
+    assert_true(
+        silence_store_expire(w.st, at(50), id_of(&w), &c, &w.err)); /* our clock went back */
     silence_store_apply(w.st, &c);
     assert_int_equal(wire_time_sub_ns(c.v[0].silence->updated_at, at(100)), 1);
     silence_changes_deinit(&c);
@@ -341,7 +363,8 @@ static void own_change_wins_over_a_clock_that_is_ahead(void **state)
 
 /* ---- Peers ---- */
 
-static void write_matcher(struct buf *b, uint32_t number, const char *name, const char *value, uint64_t type)
+static void write_matcher(struct buf *b, uint32_t number, const char *name, const char *value,
+                          uint64_t type)
 {
     size_t mark = pb_begin(b, number);
     if (type)
@@ -353,7 +376,8 @@ static void write_matcher(struct buf *b, uint32_t number, const char *name, cons
 
 enum { OLD_FIELD = 1, NEW_FIELD = 2, COMMENTS = 4, UNKNOWN = 8, EMPTY_SET = 16, BAD_REGEX = 32 };
 
-static void write_record(struct buf *b, const char *id, int64_t updated, int64_t ends, unsigned what)
+static void write_record(struct buf *b, const char *id, int64_t updated, int64_t ends,
+                         unsigned what)
 {
     size_t record = pb_begin_delimited(b), s = pb_begin(b, 1);
     pb_write_str(b, 1, str_c(id));
@@ -677,8 +701,8 @@ static void list_is_sorted_by_state_and_time(void **state)
     struct silence_view *v = silence_store_view(w.st), *same = silence_store_view(w.st);
     assert_ptr_equal(v, same);
     silence_list_sort(v->v, v->n, at(100));
-    static const char *const want[] = { "active_early", "active_late", "pending_early", "pending_late", "expired_late",
-                                        "expired_early" };
+    static const char *const want[] = { "active_early", "active_late",  "pending_early",
+                                        "pending_late", "expired_late", "expired_early" };
     for (size_t i = 0; i < v->n; i++)
         assert_true(str_eq(v->v[i]->sets[0].v[0].value, str_c(want[i])));
     silence_view_release(v);
@@ -693,7 +717,8 @@ static void filters_compare_text(void **state)
     begin(&w);
     set_matcher(&w, 0, "", m(MATCH_RE, "a", "x.*"), 0, 900);
     const struct silence *s = get(&w, id_of(&w));
-    struct matcher same = m(MATCH_RE, "a", "x.*"), other_op = m(MATCH_EQ, "a", "x.*"), value = m(MATCH_EQ, "a", "xy");
+    struct matcher same = m(MATCH_RE, "a", "x.*"), other_op = m(MATCH_EQ, "a", "x.*"),
+                   value = m(MATCH_EQ, "a", "xy");
     assert_true(silence_has_matchers(s, &(struct matchers){ &same, 1 }));
     assert_false(silence_has_matchers(s, &(struct matchers){ &other_op, 1 }));
     assert_false(silence_has_matchers(s, &(struct matchers){ &value, 1 }));
@@ -716,7 +741,8 @@ static void next_edge_is_when_a_state_changes_by_itself(void **state)
 }
 
 /* A silence of `count` equal matchers, in the old field or as a set. */
-static void write_many(struct buf *b, const char *id, bool as_set, size_t count, const char *value, uint64_t type)
+static void write_many(struct buf *b, const char *id, bool as_set, size_t count, const char *value,
+                       uint64_t type)
 {
     size_t record = pb_begin_delimited(b), s = pb_begin(b, 1);
     pb_write_str(b, 1, str_c(id));
@@ -753,7 +779,8 @@ static void a_silence_that_could_not_be_ended_is_not_taken(void **state)
         value.p[value.n -= 4] = 0;
     while (!set(&w, 10, "", value.p, 10, 500));
     silence_changes_deinit(&w.changes);
-    assert_true(silence_store_expire(w.st, wire_time_add_ns(at(20), 999999999), id_of(&w), &w.changes, &w.err));
+    assert_true(silence_store_expire(w.st, wire_time_add_ns(at(20), 999999999), id_of(&w),
+                                     &w.changes, &w.err));
     buf_deinit(&in);
     buf_deinit(&value);
     end(&w);
@@ -762,17 +789,23 @@ static void a_silence_that_could_not_be_ended_is_not_taken(void **state)
 static void costly_expressions_are_bounded_in_a_silence_and_in_a_slice(void **state)
 {
     (void)state;
-    static const char costly[] = "x|a{0,1000}b{0,1000}c{0,1000}d{0,1000}e{0,1000}f{0,1000}g{0,1000}h{0,1000}";
+    static const char costly[] =
+        "x|a{0,1000}b{0,1000}c{0,1000}d{0,1000}e{0,1000}f{0,1000}g{0,1000}h{0,1000}";
     struct world w;
     struct buf in = { 0 };
-    struct matcher v[] = { m(MATCH_RE, "a", costly), m(MATCH_RE, "a", costly), m(MATCH_RE, "a", costly) };
-    const struct silence_spec spec = { .id = STR_EMPTY, .sets = &(struct matchers){ v, ARRAY_LEN(v) }, .sets_count = 1, .ends_at = at(500) };
+    struct matcher v[] = { m(MATCH_RE, "a", costly), m(MATCH_RE, "a", costly),
+                           m(MATCH_RE, "a", costly) };
+    const struct silence_spec spec = { .id = STR_EMPTY,
+                                       .sets = &(struct matchers){ v, ARRAY_LEN(v) },
+                                       .sets_count = 1,
+                                       .ends_at = at(500) };
     begin(&w);
     assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
     write_many(&in, "one", false, 1, costly, 1);
     const size_t first = in.n;
     write_many(&in, "too many", false, 10, costly, 1);
-    assert_int_equal(silence_store_replica(w.st).merge(w.st, at(10), buf_view(&in), 500, NULL, NULL), first);
+    assert_int_equal(
+        silence_store_replica(w.st).merge(w.st, at(10), buf_view(&in), 500, NULL, NULL), first);
     merge(&w, 10, &in, NULL);
     assert_int_equal(matches(&w, 10, "x"), 1);
     buf_deinit(&in);
@@ -799,11 +832,14 @@ static void what_a_client_may_ask_for_is_bounded(void **state)
         begin(&w);
         for (size_t k = 0; k < cases[i].sets; k++)
             sets[k] = (struct matchers){ v, cases[i].matchers };
-        const struct silence_spec spec = {
-            .sets = sets, .sets_count = cases[i].sets, .ends_at = at(9), .annotations = { notes, cases[i].annotations }
-        };
-        assert_int_equal(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err), cases[i].ok);
-        assert_string_equal(w.err.text, cases[i].ok ? "" : "invalid silence: too many matchers or annotations");
+        const struct silence_spec spec = { .sets = sets,
+                                           .sets_count = cases[i].sets,
+                                           .ends_at = at(9),
+                                           .annotations = { notes, cases[i].annotations } };
+        assert_int_equal(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err),
+                         cases[i].ok);
+        assert_string_equal(w.err.text,
+                            cases[i].ok ? "" : "invalid silence: too many matchers or annotations");
         end(&w);
     }
 }
@@ -816,22 +852,28 @@ static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
         enum match_op op;
         const char *name, *value, *want;
     } rows[] = {
-        { MATCHER_CLASSIC, MATCH_EQ, "a.b", "x", "invalid label matcher 1 in set 1: invalid label name \"a.b\"" },
-        { MATCHER_FALLBACK, MATCH_NRE, "a", "[", "invalid label matcher 1 in set 1: invalid regular expression \"[\"" },
+        { MATCHER_CLASSIC, MATCH_EQ, "a.b", "x",
+          "invalid label matcher 1 in set 1: invalid label name \"a.b\"" },
+        { MATCHER_FALLBACK, MATCH_NRE, "a", "[",
+          "invalid label matcher 1 in set 1: invalid regular expression \"[\"" },
         { MATCHER_FALLBACK, MATCH_RE, "a", "x?",
           "matcher set 1: at least one matcher must not match the empty string" },
         { MATCHER_FALLBACK, MATCH_EQ, "a.b", "(", "invalid zero end timestamp" },
         { MATCHER_FALLBACK, MATCH_NRE, "a", "x?", "invalid zero end timestamp" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w = { .st = silence_store_new(&(struct silence_options){ .mode = rows[i].mode }) };
-        struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""), m(rows[i].op, rows[i].name, rows[i].value),
-                               m(MATCH_EQ, "d", "") };
-        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 1, 3 }, { v, 1 } },
-                                           .sets_count = 3,
-                                           .ends_at = WIRE_TIME_ZERO };
+        struct world w = { .st = silence_store_new(
+                               &(struct silence_options){ .mode = rows[i].mode }) };
+        struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""),
+                               m(rows[i].op, rows[i].name, rows[i].value), m(MATCH_EQ, "d", "") };
+        const struct silence_spec spec = {
+            .sets = (struct matchers[]){ { v, 2 }, { v + 1, 3 }, { v, 1 } },
+            .sets_count = 3,
+            .ends_at = WIRE_TIME_ZERO
+        };
         assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
-        if (!str_starts(str_from(err_text(&w.err), STR("invalid silence: ").n), str_c(rows[i].want)))
+        if (!str_starts(str_from(err_text(&w.err), STR("invalid silence: ").n),
+                        str_c(rows[i].want)))
             fail_msg("%s", w.err.text);
         end(&w);
     }
@@ -843,9 +885,11 @@ static void an_edit_is_in_place_up_to_the_very_instant(void **state)
     static const struct {
         int64_t start, new_start, new_end;
         bool in_place;
-    } rows[] = {
-        { 0, 0, 50, true }, { 0, 0, 49, false }, { 0, 1, 500, false }, { 100, 50, 50, true }, { 100, 49, 500, false }
-    };
+    } rows[] = { { 0, 0, 50, true },
+                 { 0, 0, 49, false },
+                 { 0, 1, 500, false },
+                 { 100, 50, 50, true },
+                 { 100, 49, 500, false } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         char id[SILENCE_ID_TEXT + 1] = { 0 };
@@ -888,7 +932,8 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     for (int64_t i = 0; i < 6; i++)
         set(&w, 0, "", "x", i < 1 ? 0 : i < 3 ? 100 + i : 0, i < 3 ? 500 : 10);
     silence_store_collect(w.st, at(20));
-    assert_true(gauge_get(&stats->active) == 1 && gauge_get(&stats->pending) == 2 && gauge_get(&stats->expired) == 3);
+    assert_true(gauge_get(&stats->active) == 1 && gauge_get(&stats->pending) == 2 &&
+                gauge_get(&stats->expired) == 3);
     uint64_t version = silence_store_version(w.st);
     silence_store_begin(w.st, at(20), at(100));
     assert_int_equal(silence_store_version(w.st), version);
@@ -909,7 +954,9 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     set(&w, 20, "", "x", 60, 500); /* the older ones have left the index with the collection */
     struct str ids[2];
     assert_int_equal(
-        silence_store_match(w.st, at(200), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, ids, 2), 3);
+        silence_store_match(w.st, at(200),
+                            (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, ids, 2),
+        3);
     assert_true(str_cmp(ids[0], ids[1]) < 0);
     end(&w);
 }
@@ -967,7 +1014,8 @@ static void a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired(voi
     assert_int_equal(scanned(&w, 1, "other"), 1);
     set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "x"), 1);
     set_two(&w, m(MATCH_RE, "b", "2|3"), m(MATCH_EQ, "a", "y"), 1);
-    assert_true(scanned(&w, 1, "other") == 1 && scanned(&w, 1, "x") == 2 && scanned(&w, 1, "y") == 2);
+    assert_true(scanned(&w, 1, "other") == 1 && scanned(&w, 1, "x") == 2 &&
+                scanned(&w, 1, "y") == 2);
     set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "z"), 2);
     assert_true(scanned(&w, 1, "z") == 3 && matches(&w, 1, "z") == 1); /* by both sets, once */
     assert_int_equal(scanned(&w, 501, "z"), 3);
@@ -1016,7 +1064,8 @@ static void silences_that_share_a_value_leave_the_index_in_any_order(void **stat
     }
     for (int64_t gone = 0; gone <= 5; gone++) {
         silence_store_gc(w.st, at(10 * gone + 1), &(size_t){ 0 }, SIZE_MAX);
-        assert_true(scanned(&w, 1, "x") == (uint64_t)(10 - 2 * gone) && matches(&w, 1, "y") == (size_t)(10 - 2 * gone));
+        assert_true(scanned(&w, 1, "x") == (uint64_t)(10 - 2 * gone) &&
+                    matches(&w, 1, "y") == (size_t)(10 - 2 * gone));
     }
     const struct histogram *h = &silence_store_stats(w.st)->query_duration;
     uint64_t timed = 0;
@@ -1030,14 +1079,19 @@ static void each_state_is_sorted_by_its_own_time_and_then_by_id(void **state)
 {
     (void)state;
     const struct silence want[] = {
-        { .id = STR("z"), .starts_at = at(9), .ends_at = at(200) },   { .id = STR("a"), .starts_at = at(8), .ends_at = at(300) },
-        { .id = STR("b"), .starts_at = at(7), .ends_at = at(300) },   { .id = STR("z"), .starts_at = at(110), .ends_at = at(190) },
-        { .id = STR("a"), .starts_at = at(120), .ends_at = at(180) }, { .id = STR("b"), .starts_at = at(120), .ends_at = at(170) },
-        { .id = STR("z"), .starts_at = at(1), .ends_at = at(90) },    { .id = STR("a"), .starts_at = at(2), .ends_at = at(80) },
+        { .id = STR("z"), .starts_at = at(9), .ends_at = at(200) },
+        { .id = STR("a"), .starts_at = at(8), .ends_at = at(300) },
+        { .id = STR("b"), .starts_at = at(7), .ends_at = at(300) },
+        { .id = STR("z"), .starts_at = at(110), .ends_at = at(190) },
+        { .id = STR("a"), .starts_at = at(120), .ends_at = at(180) },
+        { .id = STR("b"), .starts_at = at(120), .ends_at = at(170) },
+        { .id = STR("z"), .starts_at = at(1), .ends_at = at(90) },
+        { .id = STR("a"), .starts_at = at(2), .ends_at = at(80) },
         { .id = STR("b"), .starts_at = at(3), .ends_at = at(80) },
     };
     const struct silence *v[ARRAY_LEN(want)];
-    for (size_t step = 1; step < ARRAY_LEN(v); step += step % 3 == 1 ? 1 : 2) { /* those without a divisor of 9 */
+    for (size_t step = 1; step < ARRAY_LEN(v);
+         step += step % 3 == 1 ? 1 : 2) { /* those without a divisor of 9 */
         for (size_t i = 0; i < ARRAY_LEN(v); i++)
             v[i] = &want[(i + 1) * step % ARRAY_LEN(v)];
         silence_list_sort(v, ARRAY_LEN(v), at(100));
@@ -1074,12 +1128,16 @@ static void walks_pass_over_the_places_of_what_was_collected(void **state)
     for (int i = 0; i < 2; i++)
         assert_false(silence_store_gc(w.st, at(now), &(size_t){ 0 }, 3));
     struct silence_view *after = silence_store_view(w.st);
-    assert_true(before->n == 3 && after->n == 2 && str_eq(before->v[0]->sets[0].v[0].value, STR("gone")));
+    assert_true(before->n == 3 && after->n == 2 &&
+                str_eq(before->v[0]->sets[0].v[0].value, STR("gone")));
     assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now)), at(now + 5)), 0);
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now + 10)), (struct wire_time){ 253402300799, 0 }), 0);
+    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now + 10)),
+                                   (struct wire_time){ 253402300799, 0 }),
+                     0);
     silence_store_begin(w.st, at(now), at(now + 5));
     silence_store_collect(w.st, at(now));
-    assert_true(gauge_get(&silence_store_stats(w.st)->active) == 1 && gauge_get(&silence_store_stats(w.st)->pending) == 1);
+    assert_true(gauge_get(&silence_store_stats(w.st)->active) == 1 &&
+                gauge_get(&silence_store_stats(w.st)->pending) == 1);
     silence_record_append(&out, after->v[0]);
     const size_t one = out.n;
     uint64_t cursor = 0;
@@ -1103,13 +1161,17 @@ static void a_refusal_quotes_256_bytes_and_no_bytes_end_the_process(void **state
     value[256] = 'Y';
     begin_with(&w, 0, 1);
     assert_false(set(&w, 0, "", value, 0, 500));
-    assert_true(str_contains(err_text(&w.err), STR("value \"\\xffxx")) && !str_contains(err_text(&w.err), STR("Y")));
+    assert_true(str_contains(err_text(&w.err), STR("value \"\\xffxx")) &&
+                !str_contains(err_text(&w.err), STR("Y")));
     assert_false(set(&w, 0, "", "x", 0, 500));
     assert_int_equal(w.err.code, ERR_LIMIT);
     end(&w);
     begin(&w);
     struct matcher matcher = m(MATCH_EQ, "a", "x");
-    const struct silence_spec spec = { .sets = &(struct matchers){ &matcher, 1 }, .sets_count = 1, .ends_at = at(9), .comment = STR("\xff") };
+    const struct silence_spec spec = { .sets = &(struct matchers){ &matcher, 1 },
+                                       .sets_count = 1,
+                                       .ends_at = at(9),
+                                       .comment = STR("\xff") };
     assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
     end(&w);
 }
@@ -1129,7 +1191,8 @@ static void a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silen
     write_record(&in, "a", 11, 500, NEW_FIELD | EMPTY_SET);
     merge(&w, 11, &in, NULL);
     assert_int_equal(matches(&w, 11, "x"), 1);
-    assert_false(silence_matches(get(&w, STR("a")), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }));
+    assert_false(silence_matches(get(&w, STR("a")),
+                                 (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }));
     buf_deinit(&in);
     buf_deinit(&h.bytes);
     end(&w);
@@ -1141,7 +1204,9 @@ static void one_matcher_more_than_8192_in_all_sets_is_refused(void **state)
     static struct matcher v[SILENCE_MATCHERS_MAX / 2];
     struct world w;
     begin(&w);
-    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v, ARRAY_LEN(v) } }, .sets_count = 2, .ends_at = at(9) };
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v, ARRAY_LEN(v) } },
+                                       .sets_count = 2,
+                                       .ends_at = at(9) };
     assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
     assert_string_equal(w.err.text, "invalid silence: too many matchers or annotations");
     end(&w);

@@ -18,7 +18,8 @@ static void a_reset_keeps_the_arrays_and_nothing_else(void **state)
         c.h[t]->count = (double)t;
     }
     for (int64_t t = 0; t < 100; t++)
-        assert_true(c.t[t] == t && c.v[t] == (double)-t && c.ht[t] == 100 + t && c.h[t]->count == (double)t);
+        assert_true(c.t[t] == t && c.v[t] == (double)-t && c.ht[t] == 100 + t &&
+                    c.h[t]->count == (double)t);
     c.st = c.hst = c.t;
     const struct columns before = c;
     columns_reset(&c);

@@ -48,7 +48,8 @@ static void next_batch(struct fixture *f, bool keep)
 static struct labels *labels(struct fixture *f, const char *text)
 {
     struct labels *ls = ARENA_NEW(&f->arena, struct labels);
-    *ls = labels_copy(&f->arena, (struct labels){ &(struct label){ { text, 1 }, str_c(text + 1) }, 1 });
+    *ls = labels_copy(&f->arena,
+                      (struct labels){ &(struct label){ { text, 1 }, str_c(text + 1) }, 1 });
     return ls;
 }
 
@@ -57,7 +58,8 @@ static enum append_status put(struct fixture *f, const char *series, int64_t t, 
     return append_sample(f->a, &(series_ref){ 0 }, labels(f, series), t, v);
 }
 
-static enum append_status put_histogram(struct fixture *f, const char *series, int64_t t, struct float_histogram h)
+static enum append_status put_histogram(struct fixture *f, const char *series, int64_t t,
+                                        struct float_histogram h)
 {
     return append_histogram(f->a, &(series_ref){ 0 }, labels(f, series), t, NULL, &h);
 }
@@ -76,12 +78,13 @@ static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_
     struct series *s;
     struct columns c = { 0 };
     struct buf b = { 0 };
-    assert_true(querier_select(cut(f, mint, maxt), &(struct matchers){ 0 }, &(struct select_hints){ .limit = limit },
-                               &set, &f->err));
+    assert_true(querier_select(cut(f, mint, maxt), &(struct matchers){ 0 },
+                               &(struct select_hints){ .limit = limit }, &set, &f->err));
     for (; series_set_next(set, &s, &f->err) && s; columns_reset(&c)) {
         assert_true(series_read(s, mint, maxt, &c, &f->err));
         assert_false(series_chunks(s, mint, maxt, NULL, NULL, &f->err));
-        buf_printf(&b, "%s%.*s%.*s", b.n ? ", " : "", STR_ARG(s->labels.v->name), STR_ARG(s->labels.v->value));
+        buf_printf(&b, "%s%.*s%.*s", b.n ? ", " : "", STR_ARG(s->labels.v->name),
+                   STR_ARG(s->labels.v->value));
         for (size_t i = 0; i < c.n; i++)
             buf_printf(&b, " %g@%lld", c.v[i], (long long)c.t[i]);
         for (size_t i = 0; i < c.hn; i++)
@@ -117,15 +120,19 @@ static void a_reference_stands_for_the_labels(void **state)
     assert_int_equal(append_sample(f->a, &ref, NULL, 1, 1), APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_sample(f->a, &ref, &(struct labels){ 0 }, 1, 1), APPEND_BAD_LABELS);
     assert_int_equal(append_exemplar(f->a, 0, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
-    assert_int_equal(append_metadata(f->a, 0, &(struct series_metadata){ 0 }), APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_metadata(f->a, 0, &(struct series_metadata){ 0 }),
+                     APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_sample(f->a, &ref, labels(f, "a1"), 1, 1), APPEND_OK);
     assert_int_equal(append_find(f->a, labels(f, "a1")), ref);
     assert_int_equal(append_sample(f->a, &ref, NULL, 2, 2), APPEND_OK);
     dead = ref + 1;
-    assert_int_equal(append_histogram(f->a, &dead, NULL, 3, &(struct int_histogram){ 0 }, NULL), APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_histogram(f->a, &dead, NULL, 3, &(struct int_histogram){ 0 }, NULL),
+                     APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_exemplar(f->a, dead, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
-    assert_int_equal(append_metadata(f->a, dead, &(struct series_metadata){ 0 }), APPEND_UNKNOWN_SERIES);
-    assert_int_equal(append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
+    assert_int_equal(append_metadata(f->a, dead, &(struct series_metadata){ 0 }),
+                     APPEND_UNKNOWN_SERIES);
+    assert_int_equal(
+        append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
 }
 
 static void after_a_rollback_a_series_goes_on_from_what_was_committed(void **state)
@@ -162,16 +169,20 @@ static void a_histogram_is_no_reset_only_where_it_goes_on_from_the_last(void **s
         { { .count = 2 }, RESET_UNKNOWN },
         { { .count = 2, .schema = -1 }, RESET_UNKNOWN },
         { { .count = 2, .schema = -1, .zero_threshold = 1 }, RESET_UNKNOWN },
-        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 }, RESET_UNKNOWN },
-        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 }, RESET_NO },
-        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &two, .custom_values_count = 1 }, RESET_UNKNOWN },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 },
+          RESET_UNKNOWN },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 },
+          RESET_NO },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &two, .custom_values_count = 1 },
+          RESET_UNKNOWN },
         { { .schema = HISTOGRAM_SCHEMA_CUSTOM }, RESET_UNKNOWN },
     };
     for (int64_t t = 0; t < (int64_t)ARRAY_LEN(row); t++) {
         assert_int_equal(put_histogram(f, "a1", t, row[t].h), APPEND_OK);
         next_batch(f, true);
-        assert_string_equal(read_all(f, t, t, 0),
-                            arena_printf(&f->arena, "a1 h%d@%lld", (int)row[t].read, (long long)t).p);
+        assert_string_equal(
+            read_all(f, t, t, 0),
+            arena_printf(&f->arena, "a1 h%d@%lld", (int)row[t].read, (long long)t).p);
     }
 }
 
@@ -183,7 +194,9 @@ static const char *joined(struct fixture *f, struct strs s)
 static void series_and_labels_are_sorted_and_limited(void **state)
 {
     struct fixture *f = *state;
-    const struct matchers without_a = { &(struct matcher){ .op = MATCH_EQ, .name = STR("a"), .value = STR_EMPTY }, 1 };
+    const struct matchers without_a = {
+        &(struct matcher){ .op = MATCH_EQ, .name = STR("a"), .value = STR_EMPTY }, 1
+    };
     struct strs s;
     int64_t t = 0;
     assert_false(storage_start_time(f->st, &t));
@@ -191,7 +204,8 @@ static void series_and_labels_are_sorted_and_limited(void **state)
     next_batch(f, true);
     assert_true(storage_start_time(f->st, &t) && t == 4);
     assert_string_equal(read_all(f, 4, 6, 0), "b1 4@4, b2 1@5 2@6");
-    put_histogram(f, "a3", 3, (struct float_histogram){ 0 }), put_histogram(f, "c4", 8, (struct float_histogram){ 0 });
+    put_histogram(f, "a3", 3, (struct float_histogram){ 0 }),
+        put_histogram(f, "c4", 8, (struct float_histogram){ 0 });
     next_batch(f, true);
     assert_true(storage_start_time(f->st, &t) && t == 3);
     assert_string_equal(read_all(f, 3, 9, 2), "a3 h0@3, b1 4@4");
@@ -202,7 +216,8 @@ static void series_and_labels_are_sorted_and_limited(void **state)
     assert_string_equal(joined(f, s), "b");
     assert_true(querier_label_values(cut(f, 0, 9), STR("b"), &without_a, 0, &s, &f->err));
     assert_string_equal(joined(f, s), "12");
-    assert_true(querier_label_values(cut(f, 0, 9), STR("a"), &without_a, 0, &s, &f->err) && s.n == 0);
+    assert_true(querier_label_values(cut(f, 0, 9), STR("a"), &without_a, 0, &s, &f->err) &&
+                s.n == 0);
 }
 
 static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
@@ -214,18 +229,20 @@ static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
     static const struct {
         const char *series;
         int64_t t;
-    } given[] = { { "b1", 5 }, { "a1", 1 }, { "a1", 2 }, { "a1", 5 }, { "a1", 6 }, { "a2", 3 }, { "b2", 6 } };
+    } given[] = { { "b1", 5 }, { "a1", 1 }, { "a1", 2 }, { "a1", 5 },
+                  { "a1", 6 }, { "a2", 3 }, { "b2", 6 } };
     struct exemplar_series *v;
     struct series_metadata about;
     size_t n;
     for (size_t i = 0; i < ARRAY_LEN(given); i++) {
         put(f, given[i].series, given[i].t, 0);
-        assert_int_equal(
-            append_exemplar(f->a, append_find(f->a, labels(f, given[i].series)), &(struct exemplar){ .t = given[i].t }),
-            APPEND_OK);
+        assert_int_equal(append_exemplar(f->a, append_find(f->a, labels(f, given[i].series)),
+                                         &(struct exemplar){ .t = given[i].t }),
+                         APPEND_OK);
     }
     assert_true(querier_exemplars(cut(f, 2, 5), sets, ARRAY_LEN(sets), &v, &n, &f->err));
-    assert_true(n == 2 && labels_eq(v[0].labels, *labels(f, "a1")) && labels_eq(v[1].labels, *labels(f, "b1")));
+    assert_true(n == 2 && labels_eq(v[0].labels, *labels(f, "a1")) &&
+                labels_eq(v[1].labels, *labels(f, "b1")));
     assert_true(v[0].n == 2 && v[0].v[0].t == 2 && v[0].v[1].t == 5 && v[1].n == 1);
     assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a1"), &about));
     assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
@@ -241,27 +258,35 @@ static void what_is_kept_is_a_copy(void **state)
     size_t n;
     series_ref ref = 0;
     put(f, "a1", 1, 1);
-    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1, &(struct int_histogram){ .hint = RESET_GAUGE }, NULL),
+    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1,
+                                      &(struct int_histogram){ .hint = RESET_GAUGE }, NULL),
                      APPEND_OK);
-    assert_int_equal(append_exemplar(f->a, ref, &(struct exemplar){ { &trace, 1 }, 7, 1, true }), APPEND_OK);
-    assert_int_equal(append_metadata(f->a, ref, &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }), APPEND_OK);
+    assert_int_equal(append_exemplar(f->a, ref, &(struct exemplar){ { &trace, 1 }, 7, 1, true }),
+                     APPEND_OK);
+    assert_int_equal(
+        append_metadata(f->a, ref,
+                        &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }),
+        APPEND_OK);
     next_batch(f, true);
     text[0] = 'x';
     assert_string_equal(read_all(f, 1, 1, 0), "a1 1@1, a2 h3@1");
     assert_true(querier_exemplars(cut(f, 1, 1), &(struct matchers){ 0 }, 1, &with, &n, &f->err));
     assert_true(n == 1 && with->v->value == 7 && str_eq(with->v->labels.v->value, STR("abc")));
     assert_true(querier_metadata(cut(f, 1, 1), *labels(f, "a2"), &about));
-    assert_true(about.type == SERIES_GAUGE && str_eq(about.unit, STR("a")) && str_eq(about.help, STR("ab")));
+    assert_true(about.type == SERIES_GAUGE && str_eq(about.unit, STR("a")) &&
+                str_eq(about.help, STR("ab")));
 }
 
 static void labels_do_not_run_into_each_other(void **state)
 {
     struct fixture *f = *state;
-    const struct label v[] = { { STR("a"), STR("b") }, { STR("cd"), STR("e") }, { STR("a"), STR("bc") }, { STR("d"), STR("e") },
+    const struct label v[] = { { STR("a"), STR("b") },  { STR("cd"), STR("e") },
+                               { STR("a"), STR("bc") }, { STR("d"), STR("e") },
                                { STR("ab"), STR("c") }, { STR("d"), STR("e") } };
     for (size_t i = 0; i < ARRAY_LEN(v) / 2; i++) {
         series_ref ref = 0;
-        assert_int_equal(append_sample(f->a, &ref, &(struct labels){ v + 2 * i, 2 }, 0, 0), APPEND_OK);
+        assert_int_equal(append_sample(f->a, &ref, &(struct labels){ v + 2 * i, 2 }, 0, 0),
+                         APPEND_OK);
         assert_int_equal(ref, i + 1);
     }
 }

@@ -1,9 +1,9 @@
 /* storage/merge.c over stores in memory: what several sources give together. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "storage/memory.h"
@@ -53,7 +53,8 @@ static struct querier *all(struct fixture *f, size_t n, const bool *optional)
     struct merge_source src[3] = { { .querier = NULL } };
     struct err err = { 0 };
     for (size_t i = 0; i < n; i++) {
-        assert_true(storage_querier(f->st[i], &f->arena, INT64_MIN, INT64_MAX, &src[i].querier, &err));
+        assert_true(
+            storage_querier(f->st[i], &f->arena, INT64_MIN, INT64_MAX, &src[i].querier, &err));
         src[i].optional = optional && optional[i];
     }
     return merge_querier(&f->arena, src, n, INT64_MIN, INT64_MAX);
@@ -185,7 +186,8 @@ static void runs_join_in_order_of_time(void **state)
             if (is_histogram[t]) {
                 assert_true(hn < c.hn && c.ht[hn] == t && (int)c.h[hn]->count == from[t]);
                 assert_true(last == 0 || last == from[t] || c.h[hn]->hint == RESET_UNKNOWN);
-                assert_true((last != 0 && last != FIRST) || from[t] != FIRST || c.h[hn]->hint == RESET_NO);
+                assert_true((last != 0 && last != FIRST) || from[t] != FIRST ||
+                            c.h[hn]->hint == RESET_NO);
                 hn++;
             } else {
                 assert_true(n < c.n && c.t[n] == t && (int)c.v[n] == from[t]);
@@ -200,8 +202,8 @@ static void runs_join_in_order_of_time(void **state)
 
 /* ---- a source that fails ---- */
 
-static bool fail_select(struct querier *q, const struct matchers *ms, const struct select_hints *h, struct series_set **set,
-                        struct err *err)
+static bool fail_select(struct querier *q, const struct matchers *ms, const struct select_hints *h,
+                        struct series_set **set, struct err *err)
 {
     (void)q, (void)ms, (void)h, (void)set;
     return err_set(err, ERR_UNAVAILABLE, "peer is away");
@@ -241,8 +243,8 @@ static void needed_source_that_fails_fails_the_select(void **state)
     assert_int_equal(err.code, ERR_UNAVAILABLE);
 }
 
-static bool cancel_select(struct querier *q, const struct matchers *ms, const struct select_hints *h, struct series_set **set,
-                          struct err *err)
+static bool cancel_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *h, struct series_set **set, struct err *err)
 {
     (void)q, (void)ms, (void)h, (void)set;
     return err_set(err, ERR_CANCELLED, "the process ends");
@@ -255,7 +257,8 @@ static void optional_source_that_is_cancelled_fails_the_select(void **state)
     struct err err = { 0 };
     struct series_set *set;
     struct querier cut = { .ops = &cancelled, .arena = &f->arena };
-    struct querier *q = merge_querier(&f->arena, &(struct merge_source){ .querier = &cut, .optional = true }, 1, 0, 10);
+    struct querier *q = merge_querier(
+        &f->arena, &(struct merge_source){ .querier = &cut, .optional = true }, 1, 0, 10);
     assert_false(querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
 }
@@ -296,7 +299,8 @@ static void a_source_that_fills_holes_keeps_apart(void **state)
         put(f->st[1], "b", t + 4, (double)t);
     }
     for (size_t i = 0; i < 2; i++)
-        assert_true(storage_querier(f->st[i], &f->arena, INT64_MIN, INT64_MAX, &src[i].querier, &err));
+        assert_true(
+            storage_querier(f->st[i], &f->arena, INT64_MIN, INT64_MAX, &src[i].querier, &err));
     struct querier *q = merge_querier(&f->arena, src, 2, INT64_MIN, INT64_MAX);
     check(dump(f, q), "a:0=0,10=10,20=20,34=30,44=40,54=50,64=60,70=70,80=80,90=90,100=100,;"
                       "b:4=0,14=10,24=20,34=30,44=40,54=50,64=60,74=70,84=80,94=90,104=100,;");
@@ -318,7 +322,8 @@ struct source {
         uint8_t kinds[INSTANTS];
     } series[NAMES];
     size_t number, n, at;
-    size_t fails_at; /* the series instead of which it fails; all its lists fail if that is the first */
+    size_t
+        fails_at; /* the series instead of which it fails; all its lists fail if that is the first */
     bool closed;
 };
 
@@ -332,7 +337,8 @@ static bool is_up(const struct source *s, size_t at, struct err *err)
     return at != s->fails_at || err_set(err, ERR_IO, "source %zu fails", s->number);
 }
 
-static bool source_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool source_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
 {
     const struct source_series *s = container_of(base, struct source_series, base);
     (void)err;
@@ -342,13 +348,14 @@ static bool source_read(struct series *base, int64_t mint, int64_t maxt, struct 
     return true;
 }
 
-static bool source_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
-                          struct err *err)
+static bool source_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
 {
     const struct source_series *s = container_of(base, struct source_series, base);
     const char number = (char)s->of->number;
     for (int64_t t = mint; t <= maxt; t++)
-        if (s->kinds[t] && !visit(arg, &(struct encoded_chunk){ t, t, CHUNK_XOR, { &number, 1 } }, err))
+        if (s->kinds[t] &&
+            !visit(arg, &(struct encoded_chunk){ t, t, CHUNK_XOR, { &number, 1 } }, err))
             return false;
     return true;
 }
@@ -360,8 +367,8 @@ static bool source_next(struct series_set *set, struct series **out, struct err 
     return is_up(s, s->at++, err);
 }
 
-static bool source_select(struct querier *q, const struct matchers *ms, const struct select_hints *h,
-                          struct series_set **set, struct err *err)
+static bool source_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *h, struct series_set **set, struct err *err)
 {
     (void)ms, (void)err;
     assert_true(h->step_ms == 5 && !h->unsorted);
@@ -369,7 +376,8 @@ static bool source_select(struct querier *q, const struct matchers *ms, const st
     return true;
 }
 
-static bool source_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool source_names(struct querier *q, const struct matchers *ms, size_t limit,
+                         struct strs *out, struct err *err)
 {
     const struct source *s = source_of(q);
     (void)ms;
@@ -379,15 +387,15 @@ static bool source_names(struct querier *q, const struct matchers *ms, size_t li
     return is_up(s, 0, err);
 }
 
-static bool source_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
-                          struct err *err)
+static bool source_values(struct querier *q, struct str name, const struct matchers *ms,
+                          size_t limit, struct strs *out, struct err *err)
 {
     (void)name;
     return source_names(q, ms, limit, out, err);
 }
 
-static bool source_exemplars(struct querier *q, const struct matchers *sets, size_t count, struct exemplar_series **out,
-                             size_t *n, struct err *err)
+static bool source_exemplars(struct querier *q, const struct matchers *sets, size_t count,
+                             struct exemplar_series **out, size_t *n, struct err *err)
 {
     const struct source *s = source_of(q);
     (void)sets, (void)count;
@@ -431,22 +439,27 @@ static struct querier *model_init(struct model *m, struct rng *rng, struct arena
 {
     static const struct series_ops series_ops = { source_read, source_chunks };
     static const struct series_set_ops set_ops = { source_next };
-    static const struct querier_ops ops = { source_select,   source_values,   source_names, source_exemplars,
-                                            source_metadata, source_warnings, source_close };
+    static const struct querier_ops ops = { source_select,    source_values,   source_names,
+                                            source_exemplars, source_metadata, source_warnings,
+                                            source_close };
     *m = (struct model){ .n = 1 + rng_below(rng, SOURCES_MAX) };
     for (size_t i = 0; i < m->n; i++) {
         struct source *s = &m->v[i];
-        *s = (struct source){
-            .base = { &ops, a, 0, INSTANTS }, .set.ops = &set_ops, .number = i, .fails_at = rng_below(rng, 25)
-        };
-        m->how[i] = (struct merge_source){ &s->base, m->n == 1 || rng_below(rng, 3), (int64_t)rng_below(rng, 3) };
+        *s = (struct source){ .base = { &ops, a, 0, INSTANTS },
+                              .set.ops = &set_ops,
+                              .number = i,
+                              .fails_at = rng_below(rng, 25) };
+        m->how[i] = (struct merge_source){ &s->base, m->n == 1 || rng_below(rng, 3),
+                                           (int64_t)rng_below(rng, 3) };
         for (size_t k = 0; k < NAMES; k++) {
             m->names[k] = (struct label){ STR("n"), str_of(&"abcdef"[k], 1) };
             if (rng_below(rng, 2))
                 continue;
-            s->series[s->n] = (struct source_series){ .base = { &series_ops, { &m->names[k], 1 } }, .of = s };
+            s->series[s->n] =
+                (struct source_series){ .base = { &series_ops, { &m->names[k], 1 } }, .of = s };
             for (size_t t = 0; t < INSTANTS; t++)
-                s->series[s->n].kinds[t] = rng_below(rng, 3) ? NO_SAMPLE : (uint8_t)(1 + rng_below(rng, 2));
+                s->series[s->n].kinds[t] =
+                    rng_below(rng, 3) ? NO_SAMPLE : (uint8_t)(1 + rng_below(rng, 2));
             s->n++;
         }
     }
@@ -454,7 +467,8 @@ static struct querier *model_init(struct model *m, struct rng *rng, struct arena
 }
 
 /* Of source i, if it gives that one before it fails; `listed`: in a list, which it gives whole or not at all. */
-static const struct source_series *model_series(const struct model *m, size_t i, size_t name, bool listed)
+static const struct source_series *model_series(const struct model *m, size_t i, size_t name,
+                                                bool listed)
 {
     for (size_t k = 0; k < m->v[i].n && (listed ? 0 : k) < m->v[i].fails_at; k++)
         if (m->v[i].series[k].base.labels.v == &m->names[name])
@@ -510,7 +524,8 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
         for (int64_t t = 0; own && t < INSTANTS; t++) {
             bool is_free = own->kinds[t] && !kinds[t];
             for (int64_t u = 0; u < INSTANTS; u++)
-                is_free = is_free && !(kinds[u] && from[u] < i && llabs(u - t) < m->how[i].apart_ms);
+                is_free =
+                    is_free && !(kinds[u] && from[u] < i && llabs(u - t) < m->how[i].apart_ms);
             if (is_free)
                 kinds[t] = own->kinds[t], from[t] = i;
         }
@@ -520,7 +535,8 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
     assert_true(series_read(s, 0, INSTANTS - 1, &c, &err));
     for (int64_t t = 0; t < INSTANTS; t++) {
         assert_true(kinds[t] != A_FLOAT || (n < c.n && c.t[n] == t && c.v[n++] == (double)from[t]));
-        assert_true(kinds[t] != A_HISTOGRAM || (hn < c.hn && c.ht[hn] == t && c.h[hn++]->count == (double)from[t]));
+        assert_true(kinds[t] != A_HISTOGRAM ||
+                    (hn < c.hn && c.ht[hn] == t && c.h[hn++]->count == (double)from[t]));
     }
     assert_true(n == c.n && hn == c.hn && c.v[0] == -1 && c.h[0]->count == -1);
     columns_deinit(&c);
@@ -531,8 +547,8 @@ static void check_series(const struct model *m, struct querier *q)
     struct series_set *set;
     struct series *s = NULL;
     struct err err = { 0 }, again = { 0 };
-    bool ok = querier_select(q, &(struct matchers){ 0 }, &(struct select_hints){ .step_ms = 5, .unsorted = true }, &set,
-                             &err);
+    bool ok = querier_select(q, &(struct matchers){ 0 },
+                             &(struct select_hints){ .step_ms = 5, .unsorted = true }, &set, &err);
     for (size_t name = 0; ok && name < NAMES; name++)
         if (model_has(m, name, false) && (ok = series_set_next(set, &s, &err))) {
             assert_true(s && s->labels.v == &m->names[name]);
@@ -565,16 +581,19 @@ static void check_lists(const struct model *m, struct querier *q, size_t limit)
         if (!model_has(m, name, true))
             continue;
         if (limit == 0 || n < limit)
-            assert_true(str_eq(names.v[n], m->names[name].value) && str_eq(values.v[n], m->names[name].value));
+            assert_true(str_eq(names.v[n], m->names[name].value) &&
+                        str_eq(values.v[n], m->names[name].value));
         for (int64_t t = 0; t < INSTANTS; t++) {
             bool there = false;
             for (size_t i = 0; i < m->n; i++)
-                there = there || (model_series(m, i, name, true) && model_series(m, i, name, true)->kinds[t]);
+                there = there || (model_series(m, i, name, true) &&
+                                  model_series(m, i, name, true)->kinds[t]);
             assert_true(!there || with[n].v[k++].t == t);
         }
         assert_true(with[n].labels.v == &m->names[name] && with[n++].n == k);
     }
-    assert_true(!ok || (count == n && names.n == (limit && limit < n ? limit : n) && values.n == names.n));
+    assert_true(!ok ||
+                (count == n && names.n == (limit && limit < n ? limit : n) && values.n == names.n));
 }
 
 static void any_sources_give_together_what_the_model_says(void **state)
@@ -607,7 +626,8 @@ static void sets_and_series_are_merged_without_a_querier(void **state)
     for (size_t i = 0; i < 2; i++) {
         struct querier *q;
         assert_true(storage_querier(f->st[i], &f->arena, 0, 9, &q, &err));
-        assert_ptr_equal(merge_querier(&f->arena, &(struct merge_source){ .querier = q }, 1, 0, 9), q);
+        assert_ptr_equal(merge_querier(&f->arena, &(struct merge_source){ .querier = q }, 1, 0, 9),
+                         q);
         assert_true(querier_select(q, &(struct matchers){ 0 }, NULL, &sets[i], &err));
     }
     assert_ptr_equal(merge_series_sets(&f->arena, sets, 1), sets[0]);
@@ -624,9 +644,9 @@ static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
 {
     struct fixture *f = *state;
     const struct label name = { STR("__name__"), STR("a") };
-    const struct exemplar given[] = {
-        { .t = 1, .value = 1 }, { .t = 1, .value = 2 }, { .t = 1, .value = 2, .labels = { &name, 1 } }
-    };
+    const struct exemplar given[] = { { .t = 1, .value = 1 },
+                                      { .t = 1, .value = 2 },
+                                      { .t = 1, .value = 2, .labels = { &name, 1 } } };
     struct exemplar_series *with;
     struct err err = { 0 };
     size_t n;
@@ -634,11 +654,13 @@ static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
         struct appender *a;
         put(f->st[i], "a", 1, 1);
         assert_true(storage_appender(f->st[i], NULL, &a, &err));
-        assert_int_equal(append_exemplar(a, append_find(a, &(struct labels){ &name, 1 }), &given[i]), APPEND_OK);
+        assert_int_equal(
+            append_exemplar(a, append_find(a, &(struct labels){ &name, 1 }), &given[i]), APPEND_OK);
         assert_true(append_commit(a, &err));
     }
     assert_true(querier_exemplars(all(f, 3, NULL), &(struct matchers){ 0 }, 1, &with, &n, &err));
-    assert_true(n == 1 && with->n == 3 && with->v[0].value == 1 && with->v[1].labels.n == 0 && with->v[2].labels.n == 1);
+    assert_true(n == 1 && with->n == 3 && with->v[0].value == 1 && with->v[1].labels.n == 0 &&
+                with->v[2].labels.n == 1);
 }
 
 static void a_gauge_stays_one_behind_another_source(void **state)
@@ -652,7 +674,8 @@ static void a_gauge_stays_one_behind_another_source(void **state)
     columns_deinit(&c);
 }
 
-static bool read_nothing(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+static bool read_nothing(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                         struct err *err)
 {
     (void)s, (void)mint, (void)maxt, (void)out;
     return err_set(err, ERR_CORRUPT, "damaged");
@@ -662,11 +685,13 @@ static void a_series_fails_with_any_of_its_parts(void **state)
 {
     struct fixture *f = *state;
     struct source of = { .number = 1 };
-    struct source_series good = { .base.ops = &(struct series_ops){ .read = source_read }, .of = &of };
+    struct source_series good = { .base.ops = &(struct series_ops){ .read = source_read },
+                                  .of = &of };
     struct series bad = { .ops = &(struct series_ops){ .read = read_nothing } };
     struct series *parts[] = { &good.base, &bad, &good.base };
     struct err err = { 0 };
-    assert_false(series_read(merge_series(&f->arena, parts, 3), 0, 1, &(struct columns){ 0 }, &err));
+    assert_false(
+        series_read(merge_series(&f->arena, parts, 3), 0, 1, &(struct columns){ 0 }, &err));
     assert_int_equal(err.code, ERR_CORRUPT);
 }
 

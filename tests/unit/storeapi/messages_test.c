@@ -38,7 +38,10 @@ static void requests_are_read(void **state)
     struct err err;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(store_request_read(&a, STORE_ASKS_SERIES, bytes(&a, "08e80710d00f1a0e12085f5f6e616d655f5f1a0275702a02010272077265706c696361"), &q, &err));
+    assert_true(store_request_read(
+        &a, STORE_ASKS_SERIES,
+        bytes(&a, "08e80710d00f1a0e12085f5f6e616d655f5f1a0275702a02010272077265706c696361"), &q,
+        &err));
     assert_int_equal(q.mint, 1000);
     assert_int_equal(q.maxt, 2000);
     assert_int_equal(q.matchers.n, 1);
@@ -49,11 +52,13 @@ static void requests_are_read(void **state)
     struct store_request same;
     store_request_write(&again, STORE_ASKS_SERIES, &q);
     assert_true(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&again), &same, &err));
-    assert_true(same.mint == q.mint && same.aggregates == q.aggregates && same.without.n == 1 && matchers_eq(&same.matchers, &q.matchers));
+    assert_true(same.mint == q.mint && same.aggregates == q.aggregates && same.without.n == 1 &&
+                matchers_eq(&same.matchers, &q.matchers));
     store_request_deinit(&same);
     store_request_deinit(&q);
     buf_deinit(&again);
-    assert_false(store_request_read(&a, STORE_ASKS_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
+    assert_false(
+        store_request_read(&a, STORE_ASKS_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
     store_request_deinit(&q);
     arena_deinit(&a);
 }
@@ -71,8 +76,10 @@ static void lists_of_labels_in_a_request_are_bounded(void **state)
         for (size_t i = 0; i < 512 + more; i++)
             pb_write_str(&without, 14, STR("a"));
         pb_write_str(&shard, 13, str_of(zeros, 8192 + more));
-        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&without), &q, &err), !more);
-        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&shard), &q, &err), !more);
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&without), &q, &err),
+                         !more);
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&shard), &q, &err),
+                         !more);
         buf_deinit(&without);
         buf_deinit(&shard);
     }
@@ -91,7 +98,8 @@ static void series_are_written_and_read(void **state)
     size_t mark = store_series_begin(&b, (struct labels){ l, 2 });
     store_chunk_write(&b, &c);
     store_series_end(&b, mark);
-    expect_hex(&b, "0a320a0e0a085f5f6e616d655f5f120275700a080a036a6f62120178121608e80710e8071a0e120c0001d00f3ff0000000000000");
+    expect_hex(&b, "0a320a0e0a085f5f6e616d655f5f120275700a080a036a6f62120178121608e80710e8071a0e120"
+                   "c0001d00f3ff0000000000000");
     struct str rest = str_from(buf_view(&b), 2);
     bool failed = false;
     assert_true(store_chunk_next(&rest, &read, &failed));
@@ -111,8 +119,12 @@ static void who_a_store_is(void **state)
     struct err err;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(store_info_read(&a, bytes(&a, "0a0f0a0d0a07636c7573746572120263311207736964656361721a1108e80710ffffffffffffffff7f18012801"), &i, &err));
-    assert_true(i.has_store && i.strips_replicas && i.spans_count == 1 && str_eq(labels_get(i.spans[0].labels, STR("cluster")), STR("c1")));
+    assert_true(store_info_read(&a,
+                                bytes(&a, "0a0f0a0d0a07636c7573746572120263311207736964656361721a11"
+                                          "08e80710ffffffffffffffff7f18012801"),
+                                &i, &err));
+    assert_true(i.has_store && i.strips_replicas && i.spans_count == 1 &&
+                str_eq(labels_get(i.spans[0].labels, STR("cluster")), STR("c1")));
     assert_true(i.mint == 1000 && i.maxt == INT64_MAX && str_eq(i.component, STR("sidecar")));
     arena_deinit(&a);
 }
@@ -134,7 +146,9 @@ static void shards_share_the_series(void **state)
     q[1].shard_of.p = shard.p + q[0].shard_of.n;
     for (char c = 'a'; c < 'z'; c++) {
         const struct label l[] = { { STR("job"), STR("x") }, { STR("pod"), str_of(&c, 1) } };
-        assert_int_equal(store_request_wants(&q[0], (struct labels){ l, 2 }) + store_request_wants(&q[1], (struct labels){ l, 2 }), 1);
+        assert_int_equal(store_request_wants(&q[0], (struct labels){ l, 2 }) +
+                             store_request_wants(&q[1], (struct labels){ l, 2 }),
+                         1);
     }
     buf_deinit(&shard);
 }
@@ -151,20 +165,26 @@ static void say_and_free(struct buf *message)
 static void request(void)
 {
     static const struct str kinds[] = { STR_INIT("series"), STR_INIT("names"), STR_INIT("values") };
-    const enum store_question kind = (enum store_question)str_index(kinds, STORE_QUESTIONS, scenario_word(1));
+    const enum store_question kind =
+        (enum store_question)str_index(kinds, STORE_QUESTIONS, scenario_word(1));
     struct store_request q;
     struct buf b = { 0 };
     struct err err;
     if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
         matchers_write(&b, &q.matchers);
-        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", resolution %lld, aggregates "
+        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
+                     "resolution %lld, aggregates "
                      "%#x, skip %d, batch %zu, shard %s.",
-                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort, STR_ARG(q.label),
-                     (long long)q.resolution_ms, q.aggregates, q.skip_chunks, q.batch, pb_as_text(q.shard_of));
+                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
+                     STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
+                     q.batch, pb_as_text(q.shard_of));
         if (scenario_has("hints"))
-            q.hints = (struct select_hints){
-                .step_ms = 7, .range_ms = 8, .function = STR("sum"), .grouping = kinds, .grouping_count = 2, .by = true
-            };
+            q.hints = (struct select_hints){ .step_ms = 7,
+                                             .range_ms = 8,
+                                             .function = STR("sum"),
+                                             .grouping = kinds,
+                                             .grouping_count = 2,
+                                             .by = true };
         buf_reset(&b);
         store_request_write(&b, q.kind, &q);
         say_and_free(&b);
@@ -231,7 +251,8 @@ static void texts(void)
     struct strs found, warnings;
     struct buf b = { 0 };
     struct err err;
-    if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings, &err)) {
+    if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings,
+                          &err)) {
         scenario_say_err(&err);
         return;
     }
@@ -249,8 +270,9 @@ static void info(void)
         scenario_say_err(&err);
         return;
     }
-    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d", i.has_rules, i.has_metadata,
-                 i.has_targets, i.has_exemplars, i.has_query, i.has_status);
+    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d",
+                 i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query,
+                 i.has_status);
     store_info_write(&b, &i);
     say_and_free(&b);
 }

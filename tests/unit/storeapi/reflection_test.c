@@ -13,7 +13,8 @@ static void ask(void)
     struct pb_reader pb;
     const struct str request = pb_of_text(scenario_word(1));
     store_reflect(request, &out);
-    assert_true(pb_last_fields(buf_view(&out), answer, ARRAY_LEN(answer)) && str_eq(answer[2].bytes, request));
+    assert_true(pb_last_fields(buf_view(&out), answer, ARRAY_LEN(answer)) &&
+                str_eq(answer[2].bytes, request));
     if (answer[4].bytes.n == 0) {
         scenario_say("%s", pb_as_text(buf_view(&out)));
     } else {

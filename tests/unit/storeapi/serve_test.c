@@ -44,7 +44,8 @@ static bool works(const struct part *p, const char *what, struct err *err)
 
 /* ---- parts ---- */
 
-static bool chunks_of(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool chunks_of(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                      void *arg, struct err *err)
 {
     const struct given_series *s = container_of(base, struct given_series, base);
     bool ok = works(s->part, "chunks", err);
@@ -74,13 +75,15 @@ static struct reader *asked(struct querier *q, const char *what, const struct ma
     return r;
 }
 
-static bool select_series(struct querier *q, const struct matchers *ms, const struct select_hints *h,
-                          struct series_set **set, struct err *err)
+static bool select_series(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *h, struct series_set **set, struct err *err)
 {
     static const struct series_set_ops ops = { next };
-    struct reader *r = asked(
-        q, arena_printf(q->arena, "[%lld, %lld]%.*s", (long long)h->mint, (long long)h->maxt, STR_ARG(h->function)).p,
-        ms);
+    struct reader *r = asked(q,
+                             arena_printf(q->arena, "[%lld, %lld]%.*s", (long long)h->mint,
+                                          (long long)h->maxt, STR_ARG(h->function))
+                                 .p,
+                             ms);
     r->ms = *ms;
     r->set.ops = &ops;
     *set = &r->set;
@@ -88,10 +91,11 @@ static bool select_series(struct querier *q, const struct matchers *ms, const st
 }
 
 /* `name` empty: names. */
-static bool values_of(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
-                      struct err *err)
+static bool values_of(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                      struct strs *out, struct err *err)
 {
-    const struct part *p = asked(q, arena_printf(q->arena, "%zu %s", limit, name.n ? "values" : "names").p, ms)->part;
+    const struct part *p =
+        asked(q, arena_printf(q->arena, "%zu %s", limit, name.n ? "values" : "names").p, ms)->part;
     *out = (struct strs){ arena_alloc_array(q->arena, 4 * p->n, sizeof *out->v), 0 };
     for (size_t i = 0; i < p->n; i++) {
         const struct labels ls = p->series[i].base.labels;
@@ -100,12 +104,14 @@ static bool values_of(struct querier *q, struct str name, const struct matchers 
                 out->v[out->n++] = name.n ? ls.v[k].value : ls.v[k].name;
     }
     out->n = str_sort_unique(out->v, out->n, limit);
-    out->v = memcpy(arena_alloc_array(q->arena, out->n + 1, sizeof *out->v), out->v, out->n * sizeof *out->v);
+    out->v = memcpy(arena_alloc_array(q->arena, out->n + 1, sizeof *out->v), out->v,
+                    out->n * sizeof *out->v);
     out->v[out->n] = STR("behind the end");
     return works(p, "labels", err);
 }
 
-static bool names_of(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+static bool names_of(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
+                     struct err *err)
 {
     return values_of(q, STR_EMPTY, ms, limit, out, err);
 }
@@ -123,8 +129,8 @@ static void close_reader(struct querier *q)
 
 /* ---- the source ---- */
 
-static bool open_parts(void *arg, struct arena *a, const struct store_request *q, struct store_part **v, size_t *n,
-                       struct strs *warnings, struct err *err)
+static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
+                       struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
 {
     static const struct querier_ops ops = { .select = select_series,
                                             .label_values = values_of,
@@ -154,8 +160,8 @@ static void info(void *arg, struct arena *a, struct store_info *out)
     out->is_starting = scenario_has("starting");
 }
 
-static bool ask_api(void *arg, struct arena *a, struct str path, struct str *data, struct labels *external,
-                    struct err *err)
+static bool ask_api(void *arg, struct arena *a, struct str path, struct str *data,
+                    struct labels *external, struct err *err)
 {
     (void)arg;
     scenario_say("GET %.*s", STR_ARG(path));
@@ -164,8 +170,8 @@ static bool ask_api(void *arg, struct arena *a, struct str path, struct str *dat
     return data->n || err_set(err, ERR_UNAVAILABLE, "no API");
 }
 
-static bool query(void *arg, struct str method, struct str message, const _Atomic int *stop, store_send *send,
-                  void *send_arg, int *status, struct err *err)
+static bool query(void *arg, struct str method, struct str message, const _Atomic int *stop,
+                  store_send *send, void *send_arg, int *status, struct err *err)
 {
     (void)arg, (void)stop, (void)status, (void)err;
     return str_eq(method, STR("/thanos.Query/Query")) && send(send_arg, message);
@@ -204,8 +210,9 @@ static bool hear(void *arg, struct str frame)
             buf_printf(&w.tiles, " %lld", (long long)w.reads);
         w.reads = 0;
     } else if (*(const bool *)arg) {
-        assert_true(store_frame_read(scenario_arena(), frame,
-                                     &(struct store_frame_calls){ show_series, show_warning, &line }, &err));
+        assert_true(store_frame_read(
+            scenario_arena(), frame,
+            &(struct store_frame_calls){ show_series, show_warning, &line }, &err));
         scenario_say("%s%s", frame.p[0] >> 3 == 4 ? "batch" : "frame", text_of(&line));
     } else {
         scenario_say("frame %s", pb_as_text(frame));
@@ -231,11 +238,12 @@ static struct encoded_chunk chunk_of(struct str word)
     struct aggr_chunk aggr;
     struct buf b = { 0 };
     struct str mint, maxt;
-    assert_true(str_split(&word, '-', &mint) && str_split(&word, '=', &maxt) && num_parse_i64(mint, 10, &c.mint) &&
-                num_parse_i64(maxt, 10, &c.maxt));
+    assert_true(str_split(&word, '-', &mint) && str_split(&word, '=', &maxt) &&
+                num_parse_i64(mint, 10, &c.mint) && num_parse_i64(maxt, 10, &c.maxt));
     for (size_t i = 0; i < AGGREGATES; i++)
-        aggr.parts[i] = (struct aggr_part){ CHUNK_XOR, arena_printf(scenario_arena(), "%c%c%zu", 0,
-                                                                    (int)(c.maxt - c.mint + 1), i) };
+        aggr.parts[i] =
+            (struct aggr_part){ CHUNK_XOR, arena_printf(scenario_arena(), "%c%c%zu", 0,
+                                                        (int)(c.maxt - c.mint + 1), i) };
     if (str_eq(word, STR("aggr")) || str_eq(word, STR("bad"))) {
         c.encoding = CHUNK_AGGR;
         aggr_chunk_encode(&aggr, &b);
@@ -254,8 +262,8 @@ static void series(void)
 {
     static const struct series_ops ops = { .chunks = chunks_of };
     struct part *p = &w.parts[w.n - 1];
-    char *labels =
-        memcpy(arena_alloc(scenario_arena(), scenario_word(1).n + 1), scenario_word(1).p, scenario_word(1).n);
+    char *labels = memcpy(arena_alloc(scenario_arena(), scenario_word(1).n + 1), scenario_word(1).p,
+                          scenario_word(1).n);
     for (char *at; (at = strchr(labels, '~')) != NULL;)
         *at = '\xff';
     struct given_series s = { { &ops, scenario_labels(str_c(labels)) }, .part = p };
@@ -263,8 +271,8 @@ static void series(void)
         s.chunks[s.n] = chunk_of(scenario_word(2 + s.n));
     for (int64_t i = 0; i < scenario_number("count", 1); i++) {
         if (scenario_has("count"))
-            s.base.labels =
-                scenario_labels(arena_printf(scenario_arena(), "%.*s,i=%lld", STR_ARG(scenario_word(1)), (long long)i));
+            s.base.labels = scenario_labels(arena_printf(scenario_arena(), "%.*s,i=%lld",
+                                                         STR_ARG(scenario_word(1)), (long long)i));
         ARENA_RESERVE(scenario_arena(), p->series, p->capacity, p->n + 1);
         p->series[p->n++] = s;
     }
@@ -279,15 +287,18 @@ static void ask(void)
                                          .query = scenario_has("queries") ? query : NULL,
                                          .is_leaf = scenario_has("leaf"),
                                          .series_max = (uint64_t)scenario_number("series-max", 0),
-                                         .samples_max = (uint64_t)scenario_number("samples-max", 0) };
+                                         .samples_max =
+                                             (uint64_t)scenario_number("samples-max", 0) };
     const struct str word = scenario_word(1);
     bool is_series = str_eq(word, STR("Series"));
     struct err err = { 0 };
     int status = -1;
     w.frames = w.reads = 0;
-    store_serve(&source, word.p[0] == '/' ? word : arena_printf(scenario_arena(), "/thanos.Store/%s", word.p),
-                pb_of_text(scenario_word(2)), (size_t)scenario_number("memory-max", 1 << 30), NULL, hear, &is_series,
-                &status, &err);
+    store_serve(&source,
+                word.p[0] == '/' ? word
+                                 : arena_printf(scenario_arena(), "/thanos.Store/%s", word.p),
+                pb_of_text(scenario_word(2)), (size_t)scenario_number("memory-max", 1 << 30), NULL,
+                hear, &is_series, &status, &err);
     if (scenario_has("tiles"))
         scenario_say("%lld frames, read:%s", (long long)w.frames, text_of(&w.tiles));
     if (status != 0)
@@ -301,7 +312,9 @@ static void begin(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "part", part }, { "series", series }, { "ask", ask }, { 0 } };
+    static const struct scenario_verb verbs[] = {
+        { "part", part }, { "series", series }, { "ask", ask }, { 0 }
+    };
     return scenario_main(&(struct scenario_world){ begin, begin, verbs },
                          (const char *const[]){ "tests/unit/storeapi/serve.scn", NULL });
 }

@@ -6,8 +6,9 @@
 
 static enum store_topic topic(void)
 {
-    static const struct str names[STORE_TOPICS] = { STR_INIT("rules"), STR_INIT("targets"), STR_INIT("metadata"),
-                                                    STR_INIT("exemplars"), STR_INIT("statistics") };
+    static const struct str names[STORE_TOPICS] = { STR_INIT("rules"), STR_INIT("targets"),
+                                                    STR_INIT("metadata"), STR_INIT("exemplars"),
+                                                    STR_INIT("statistics") };
     return (enum store_topic)str_index(names, STORE_TOPICS, scenario_word(1));
 }
 
@@ -33,7 +34,8 @@ static void data(void)
 {
     struct str found = STR("untouched");
     struct err err;
-    if (store_topic_data(scenario_arena(), scenario_word(1), (int)scenario_number("status", 200), &found, &err))
+    if (store_topic_data(scenario_arena(), scenario_word(1), (int)scenario_number("status", 200),
+                         &found, &err))
         scenario_say("data: %.*s.", STR_ARG(found));
     else
         scenario_say_err(&err);
@@ -50,7 +52,8 @@ static bool hear(void *arg, struct str message)
 static void send_topic(void)
 {
     struct err err;
-    if (!store_topic_send(topic(), input(), scenario_labels(scenario_option("external")), hear, NULL, &err))
+    if (!store_topic_send(topic(), input(), scenario_labels(scenario_option("external")), hear,
+                          NULL, &err))
         scenario_say_err(&err);
 }
 
@@ -62,7 +65,8 @@ static void write_rules(void *arg, struct json_writer *w)
 /* json rule|group|alerts|active|dropped|meta MESSAGE [--without=LABEL] */
 static void json(void)
 {
-    const struct str what = scenario_word(1), message = pb_of_text(input()), replica = scenario_option("without");
+    const struct str what = scenario_word(1), message = pb_of_text(input()),
+                     replica = scenario_option("without");
     const struct str_list without = { &replica, replica.n > 0 };
     struct buf b = { 0 };
     struct json_writer w;
@@ -90,10 +94,12 @@ static void timestamp(void)
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);
-    store_target_write_json(&w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true,
-                            NULL);
+    store_target_write_json(
+        &w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true,
+        NULL);
     const struct str rest = str_from(buf_view(&b), str_find(buf_view(&b), STR("\"lastScrape\"")));
-    scenario_say("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns, STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
+    scenario_say("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns,
+                 STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
     buf_deinit(&b);
 }
 
@@ -103,9 +109,10 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "path", path }, { "data", data },      { "send", send_topic },
-                                                  { "json", json }, { "time", timestamp }, { 0 } };
-    return scenario_main(
-        &(struct scenario_world){ nothing, nothing, verbs },
-        (const char *const[]){ "tests/unit/storeapi/topics.scn", "tests/unit/storeapi/topics_json.scn", NULL });
+    static const struct scenario_verb verbs[] = { { "path", path },       { "data", data },
+                                                  { "send", send_topic }, { "json", json },
+                                                  { "time", timestamp },  { 0 } };
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs },
+                         (const char *const[]){ "tests/unit/storeapi/topics.scn",
+                                                "tests/unit/storeapi/topics_json.scn", NULL });
 }

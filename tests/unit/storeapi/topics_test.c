@@ -63,10 +63,15 @@ static void answers_become_messages(void **state)
     struct heard h = { 0 };
     (void)state;
     send_all(TOPIC_RULES,
-             "{\"groups\": [{\"name\": \"empty\", \"rules\": []}, {\"name\": \"g\", \"file\": \"f\", \"interval\": 1.5, \"limit\": 7,"
-             " \"lastEvaluation\": \"2025-03-15T16:00:01.5Z\", \"rules\": [{\"name\": \"r\", \"query\": \"1\", \"type\": \"recording\"},"
-             " {\"state\": \"firing\", \"name\": \"A\", \"labels\": {\"x\": \"y\"}, \"alerts\": [{\"partialResponseStrategy\": \"ABORT\", \"labels\": {\"z\": \"1\"}, \"activeAt\": null, \"value\": \"3\"}],"
-             " \"type\": \"alerting\"}]}]}", &h, 2);
+             "{\"groups\": [{\"name\": \"empty\", \"rules\": []}, {\"name\": \"g\", \"file\": "
+             "\"f\", \"interval\": 1.5, \"limit\": 7,"
+             " \"lastEvaluation\": \"2025-03-15T16:00:01.5Z\", \"rules\": [{\"name\": \"r\", "
+             "\"query\": \"1\", \"type\": \"recording\"},"
+             " {\"state\": \"firing\", \"name\": \"A\", \"labels\": {\"x\": \"y\"}, \"alerts\": "
+             "[{\"partialResponseStrategy\": \"ABORT\", \"labels\": {\"z\": \"1\"}, \"activeAt\": "
+             "null, \"value\": \"3\"}],"
+             " \"type\": \"alerting\"}]}]}",
+             &h, 2);
     EXPECT("1.1", "g");
     EXPECT("1.3.2.2", "A");
     EXPECT("1.3.2.5.1.1", "x"); /* after the external one */
@@ -74,18 +79,29 @@ static void answers_become_messages(void **state)
     assert_int_equal(dig(buf_view(&h.last), "1.3.2.7.6").value, 1);
     assert_int_equal(dig(buf_view(&h.last), "1.3.2.1").value, 3);
     assert_int_equal(dig(buf_view(&h.last), "1.6.1").value, 1742054401);
-    assert_int_equal(dig(buf_view(&h.last), "1.8").value, 1); /* a Prometheus aborts, and does not say so */
+    assert_int_equal(dig(buf_view(&h.last), "1.8").value,
+                     1); /* a Prometheus aborts, and does not say so */
     assert_int_equal(dig(buf_view(&h.last), "1.6.2").value, 500000000);
-    send_all(TOPIC_TARGETS, "{\"activeTargets\": [{\"labels\": {\"cluster\": \"other\"}, \"health\": \"up\"}], \"droppedTargets\": null}", &h, 1);
+    send_all(TOPIC_TARGETS,
+             "{\"activeTargets\": [{\"labels\": {\"cluster\": \"other\"}, \"health\": \"up\"}], "
+             "\"droppedTargets\": null}",
+             &h, 1);
     EXPECT("1.1.2.1.2", "c"); /* the external one wins */
     assert_int_equal(dig(buf_view(&h.last), "1.1.9").value, 1);
-    send_all(TOPIC_METADATA, "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}", &h, 1);
+    send_all(TOPIC_METADATA, "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}",
+             &h, 1);
     EXPECT("1.1.1", "up");
     EXPECT("1.1.2.2.2", "h");
-    send_all(TOPIC_EXEMPLARS, "[{\"seriesLabels\": {}, \"exemplars\": [{\"labels\": {\"t\": \"1\"}, \"value\": \"6\", \"timestamp\": 1600096945.479}]}]", &h, 1);
+    send_all(TOPIC_EXEMPLARS,
+             "[{\"seriesLabels\": {}, \"exemplars\": [{\"labels\": {\"t\": \"1\"}, \"value\": "
+             "\"6\", \"timestamp\": 1600096945.479}]}]",
+             &h, 1);
     assert_int_equal(dig(buf_view(&h.last), "1.2.3").value, INT64_C(1600096945479));
     assert_true(pb_f64(&(struct pb_field){ .value = dig(buf_view(&h.last), "1.2.2").value }) == 6);
-    send_all(TOPIC_STATISTICS, "{\"headStats\": {\"numSeries\": 5}, \"seriesCountByMetricName\": [{\"name\": \"up\", \"value\": 2}]}", &h, 1);
+    send_all(TOPIC_STATISTICS,
+             "{\"headStats\": {\"numSeries\": 5}, \"seriesCountByMetricName\": [{\"name\": \"up\", "
+             "\"value\": 2}]}",
+             &h, 1);
     assert_int_equal(dig(buf_view(&h.last), "1.1.2.1.1").value, 5);
     EXPECT("1.1.2.2.1", "up");
     buf_deinit(&h.last);
@@ -96,10 +112,13 @@ static void damage_and_a_client_that_left_are_told_apart(void **state)
     struct heard h = { .wanted = 1 };
     struct err err = { 0 };
     (void)state;
-    assert_false(store_topic_send(TOPIC_RULES, STR("{\"groups\": [{}, {}]}"), external, hear, &h, &err));
+    assert_false(
+        store_topic_send(TOPIC_RULES, STR("{\"groups\": [{}, {}]}"), external, hear, &h, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
     assert_int_equal(h.n, 1);
-    assert_false(store_topic_send(TOPIC_TARGETS, STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"), external, hear, &h, &err));
+    assert_false(store_topic_send(TOPIC_TARGETS,
+                                  STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"),
+                                  external, hear, &h, &err));
     assert_int_equal(err.code, ERR_INVALID);
     buf_deinit(&h.last);
 }
@@ -115,7 +134,8 @@ static void questions_become_paths(void **state)
         { TOPIC_RULES, STR_INIT("\x08\x02"), "rules?&type=record" },
         { TOPIC_TARGETS, STR_INIT("\x08\x01"), "targets?&state=active" },
         { TOPIC_METADATA, STR_INIT("\x0a\x02up\x10\x03"), "metadata?&metric=up&limit=3" },
-        { TOPIC_EXEMPLARS, STR_INIT("\x0a\x02up\x10\xdc\x0b\x18\xd0\x0f"), "query_exemplars?&query=up&start=1.500&end=2.000" },
+        { TOPIC_EXEMPLARS, STR_INIT("\x0a\x02up\x10\xdc\x0b\x18\xd0\x0f"),
+          "query_exemplars?&query=up&start=1.500&end=2.000" },
         { TOPIC_STATISTICS, STR_INIT("\x10\x05"), "status/tsdb?&limit=5" },
     };
     struct buf b = { 0 };

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "unit/template/render.h"
 
@@ -12,11 +12,13 @@ static void verbs_and_flags_format_as_gos(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ printf \"%5d|%-5d|%05d|%+d|% d|%x|%X|%o|%O|%b|%#x|%c|%U|%q\" 42 42 42 42 42 42 42 42 42 42 42 65 65 65 }}",
+        { "{{ printf \"%5d|%-5d|%05d|%+d|% d|%x|%X|%o|%O|%b|%#x|%c|%U|%q\" 42 42 42 42 42 42 42 42 "
+          "42 42 42 65 65 65 }}",
           "   42|42   |00042|+42| 42|2a|2A|52|0o52|101010|0x2a|A|U+0041|'A'", NULL },
         { "{{ printf \"%.2f %8.3f %e %g %G %F\" 3.14159 3.14159 1234.5 0.00001 1e-7 1.0 }}",
           "3.14    3.142 1.234500e+03 1e-05 1E-07 1.000000", NULL },
-        { "{{ printf \"%s|%q|%x|%.2s|%5s|%-5s|%+q|%#q\" \"a\" \"a\" \"hi\" \"abc\" \"é\" \"é\" \"é\" \"é\" }}",
+        { "{{ printf \"%s|%q|%x|%.2s|%5s|%-5s|%+q|%#q\" \"a\" \"a\" \"hi\" \"abc\" \"é\" \"é\" "
+          "\"é\" \"é\" }}",
           "a|\"a\"|6869|ab|    é|é    |\"\\u00e9\"|`é`", NULL },
         { "{{ printf \"%t %v %T %%\" true nil 1.5 }}", "true <nil> float64 %", NULL },
         { "{{ printf \"%#v\" stringSlice }}", "[]string{}", NULL },

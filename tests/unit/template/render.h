@@ -12,8 +12,8 @@ struct rendering {
     const char *error;
 };
 
-static inline void check_rendering(enum template_flavour flavour, bool html, const struct template_run *run,
-                                   const struct rendering *r)
+static inline void check_rendering(enum template_flavour flavour, bool html,
+                                   const struct template_run *run, const struct rendering *r)
 {
     struct template_set *set = template_set_new(flavour);
     struct template_renderer *renderer = template_renderer_new(set);
@@ -39,7 +39,7 @@ static inline void check_rendering(enum template_flavour flavour, bool html, con
 
 #define CHECK_TEXTS(rows, run_)                                                                    \
     for (size_t i_ = 0; i_ < ARRAY_LEN(rows); i_++)                                                \
-        check_rendering(TEMPLATE_ALERTMANAGER, false, (run_), &(rows)[i_])
+    check_rendering(TEMPLATE_ALERTMANAGER, false, (run_), &(rows)[i_])
 
 /* Data for `.`: a dict of these entries, sorted by key by the caller. */
 #define DATA(entries) tval_ref(&tval_dict_class, (entries), ARRAY_LEN(entries))

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/skip.h"
 
@@ -45,9 +45,11 @@ static void later_files_replace_but_do_not_empty(void **state)
     struct template_run run = { 0 };
     (void)state;
     begin(&f, "{{ define \"a\" }}1{{ end }}{{ define \"b\" }}2{{ end }}out");
-    assert_true(template_set_parse(f.set, STR("y.tmpl"),
-                                   STR("{{ define \"a\" }}3{{ end }}{{ define \"b\" }} \n{{/* */}}{{ end }}"), &f.err));
-    assert_true(render(&f, &run, "{{ template \"a\" }}{{ template \"b\" }}{{ template \"x.tmpl\" }}"));
+    assert_true(template_set_parse(
+        f.set, STR("y.tmpl"),
+        STR("{{ define \"a\" }}3{{ end }}{{ define \"b\" }} \n{{/* */}}{{ end }}"), &f.err));
+    assert_true(
+        render(&f, &run, "{{ template \"a\" }}{{ template \"b\" }}{{ template \"x.tmpl\" }}"));
     assert_true(str_eq(buf_view(&f.out), STR("32out")));
     end(&f);
 }
@@ -58,7 +60,8 @@ static void a_file_that_does_not_parse_defines_nothing(void **state)
     struct template_run run = { 0 };
     (void)state;
     begin(&f, "{{ define \"a\" }}1{{ end }}");
-    assert_false(template_set_parse(f.set, STR("bad.tmpl"), STR("{{ define \"a\" }}2{{ end }}{{ nofunc }}"), &f.err));
+    assert_false(template_set_parse(f.set, STR("bad.tmpl"),
+                                    STR("{{ define \"a\" }}2{{ end }}{{ nofunc }}"), &f.err));
     assert_string_equal(f.err.text, "template: bad.tmpl:1: function \"nofunc\" not defined");
     assert_true(render(&f, &run, "{{ template \"a\" }}"));
     assert_true(str_eq(buf_view(&f.out), STR("1")));
@@ -116,12 +119,17 @@ static void the_bound_of_a_rendering_is_not_left_to_the_buffer(void **state)
 static void endless_templates_end_in_a_limit(void **state)
 {
     struct fixture f;
-    struct template_run run = { .steps_max = 20000, .output_bytes_max = 4096, .memory_bytes_max = 1 << 20 };
+    struct template_run run = { .steps_max = 20000,
+                                .output_bytes_max = 4096,
+                                .memory_bytes_max = 1 << 20 };
     (void)state;
     struct buf definitions = { 0 };
-    buf_c(&definitions, "{{ define \"r\" }}{{ template \"r\" }}{{ end }}{{ define \"d0\" }}{{ end }}");
+    buf_c(&definitions,
+          "{{ define \"r\" }}{{ template \"r\" }}{{ end }}{{ define \"d0\" }}{{ end }}");
     for (int i = 1; i < 16; i++)
-        buf_printf(&definitions, "{{ define \"d%d\" }}{{ template \"d%d\" }}{{ template \"d%d\" }}{{ end }}", i, i - 1, i - 1);
+        buf_printf(&definitions,
+                   "{{ define \"d%d\" }}{{ template \"d%d\" }}{{ template \"d%d\" }}{{ end }}", i,
+                   i - 1, i - 1);
     begin(&f, definitions.p);
     buf_deinit(&definitions);
     static const char *const texts[] = {
@@ -151,7 +159,8 @@ static void a_rendering_can_be_cancelled(void **state)
 {
     struct fixture f;
     uint64_t spent = 0;
-    struct template_run run = { .hooks = &(struct template_hooks){ .arg = &spent, .spend = spend } };
+    struct template_run run = { .hooks =
+                                    &(struct template_hooks){ .arg = &spent, .spend = spend } };
     (void)state;
     begin(&f, "");
     assert_false(render(&f, &run, "{{ range 1000000 }}{{ end }}"));
@@ -165,11 +174,14 @@ static void long_results_are_told_as_they_are_made(void **state)
     struct fixture f;
     (void)state;
     begin(&f, "");
-    for (unsigned steps = 4096; steps < 4096 + 256; steps += 17) { /* what a result is worth; none may slip between two looks */
+    for (unsigned steps = 4096; steps < 4096 + 256;
+         steps += 17) { /* what a result is worth; none may slip between two looks */
         char text[100];
         uint64_t spent = 0;
-        struct template_run run = { .hooks = &(struct template_hooks){ .arg = &spent, .spend = spend } };
-        (void)snprintf(text, sizeof text, "{{ range 1000 }}{{ $x := printf \"%%%ud\" 1 }}{{ end }}", steps * 128);
+        struct template_run run = { .hooks =
+                                        &(struct template_hooks){ .arg = &spent, .spend = spend } };
+        (void)snprintf(text, sizeof text, "{{ range 1000 }}{{ $x := printf \"%%%ud\" 1 }}{{ end }}",
+                       steps * 128);
         assert_false(render(&f, &run, text));
         assert_int_equal(f.err.code, ERR_CANCELLED);
         assert_in_range(spent, 10000, 10000 + steps + 256);
@@ -233,7 +245,8 @@ static void warm_renderings_stay_off_the_heap(void **state)
 {
     struct fixture f;
     struct template_run run = { .data = tval_str(STR("x")) };
-    const char *text = "{{ if eq . \"x\" }}{{ . | toUpper }}{{ range 3 }}{{ printf \"%d\" . | urlquery }}{{ end }}{{ end }}";
+    const char *text = "{{ if eq . \"x\" }}{{ . | toUpper }}{{ range 3 }}{{ printf \"%d\" . | "
+                       "urlquery }}{{ end }}{{ end }}";
     (void)state;
     begin(&f, "");
     for (int i = 0; i < 3; i++)
@@ -244,7 +257,8 @@ static void warm_renderings_stay_off_the_heap(void **state)
     end(&f);
 }
 
-size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak)); /* sees what RE2 allocates, too */
+size_t __sanitizer_get_current_allocated_bytes(void)
+    __attribute__((weak)); /* sees what RE2 allocates, too */
 
 static void expressions_made_in_a_loop_do_not_pile_up(void **state)
 {
@@ -255,23 +269,29 @@ static void expressions_made_in_a_loop_do_not_pile_up(void **state)
         SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     begin(&f, "");
     size_t before = __sanitizer_get_current_allocated_bytes();
-    assert_true(render(&f, &run, "{{ range 4000 }}{{ if match (printf \"^a.%d+$\" .) \"ab3999\" }}{{ . }}{{ end }}{{ end }}"));
+    assert_true(render(&f, &run,
+                       "{{ range 4000 }}{{ if match (printf \"^a.%d+$\" .) \"ab3999\" }}{{ . }}{{ "
+                       "end }}{{ end }}"));
     assert_true(str_eq(buf_view(&f.out), STR("393993999")));
     assert_true(__sanitizer_get_current_allocated_bytes() < before + (4 << 20));
     end(&f);
 }
 
-static void says(struct fixture *f, const struct template_run *run, bool html, const char *text, enum err_code code, const char *want)
+static void says(struct fixture *f, const struct template_run *run, bool html, const char *text,
+                 enum err_code code, const char *want)
 {
     buf_reset(&f->out);
     f->err = (struct err){ 0 };
-    bool ok = (html ? template_render_html : template_render_text)(f->r, run, str_c(text), &f->out, &f->err);
-    if (f->err.code != code || ok != (code == ERR_NONE) || !(ok ? str_eq(buf_view(&f->out), str_c(want)) : str_ends(err_text(&f->err), str_c(want))))
+    bool ok = (html ? template_render_html : template_render_text)(f->r, run, str_c(text), &f->out,
+                                                                   &f->err);
+    if (f->err.code != code || ok != (code == ERR_NONE) ||
+        !(ok ? str_eq(buf_view(&f->out), str_c(want)) : str_ends(err_text(&f->err), str_c(want))))
         fail_msg("%.200s: %.200s", text, ok ? f->out.p : f->err.text);
 }
 
 /* `middle` inside n of open and close; valid until the next call with b. */
-static const char *nested(struct buf *b, int n, const char *open, const char *middle, const char *close)
+static const char *nested(struct buf *b, int n, const char *open, const char *middle,
+                          const char *close)
 {
     buf_reset(b);
     for (int i = 0; i <= 2 * n; i++)
@@ -299,9 +319,11 @@ static void steps_count_instructions_and_long_results(void **state)
     begin(&f, "");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_true(render(&f, &(struct template_run){ .steps_max = rows[i].steps }, rows[i].text));
-        says(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text, ERR_LIMIT, "the template takes too many steps");
+        says(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text,
+             ERR_LIMIT, "the template takes too many steps");
     }
-    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT, "at <1>: the template takes too many steps");
+    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT,
+         "at <1>: the template takes too many steps");
     end(&f);
 }
 
@@ -324,17 +346,21 @@ static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(
     struct ledger l;
     char subject[640];
     struct regex *re = regex_compile(STR("\\pL{2}x"), 0, &(struct err){ 0 });
-    const uint64_t search = regex_steps(re, sizeof subject) / 32, compilation = 16 * regex_effort(re);
+    const uint64_t search = regex_steps(re, sizeof subject) / 32,
+                   compilation = 16 * regex_effort(re);
     const struct {
         const char *text;
         uint64_t told[4];
     } rows[] = {
         { "{{ range 900 }}{{ end }}", { 256, 256, 256 } },
         { "{{ match `\\pL{2}x` . }}", { 3 + 4096, compilation, search } },
-        { "{{ reReplaceAll `\\pL{2}x` `` . }}", { 4 + 4096, compilation, search * (1 + sizeof subject / 64) } },
+        { "{{ reReplaceAll `\\pL{2}x` `` . }}",
+          { 4 + 4096, compilation, search * (1 + sizeof subject / 64) } },
     };
-    const struct template_run run = { .data = tval_str(str_of(memset(subject, 'a', sizeof subject), sizeof subject)),
-                                      .hooks = &(struct template_hooks){ .arg = &l, .spend = note }, .steps_max = 1023 };
+    const struct template_run run = { .data = tval_str(str_of(memset(subject, 'a', sizeof subject),
+                                                              sizeof subject)),
+                                      .hooks = &(struct template_hooks){ .arg = &l, .spend = note },
+                                      .steps_max = 1023 };
     (void)state;
     regex_release(re);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
@@ -344,7 +370,8 @@ static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(
             assert_int_equal(render(&f, &run, rows[i].text), refuse_at == 0);
             assert_int_equal(l.n, refuse_at ? refuse_at : 3);
             assert_memory_equal(l.told, rows[i].told, l.n * sizeof *l.told);
-            assert_true(!refuse_at || (f.err.code == ERR_CANCELLED && str_ends(err_text(&f.err), STR(": enough"))));
+            assert_true(!refuse_at || (f.err.code == ERR_CANCELLED &&
+                                       str_ends(err_text(&f.err), STR(": enough"))));
             end(&f);
         }
 }
@@ -353,10 +380,12 @@ static void an_expression_is_compiled_once_until_there_are_too_many(void **state
 {
     struct fixture f;
     struct ledger l = { 0 };
-    const struct template_run run = { .hooks = &(struct template_hooks){ .arg = &l, .spend = note } };
+    const struct template_run run = { .hooks =
+                                          &(struct template_hooks){ .arg = &l, .spend = note } };
     (void)state;
     begin(&f, "");
-    assert_true(render(&f, &run, "{{ range 2 }}{{ range 256 }}{{ match (print .) `` }}{{ end }}{{ end }}"));
+    assert_true(
+        render(&f, &run, "{{ range 2 }}{{ range 256 }}{{ match (print .) `` }}{{ end }}{{ end }}"));
     assert_int_equal(l.compilations, 256);
     assert_true(render(&f, &run, "{{ match `x` `` }}{{ match `0` `` }}{{ match `x` `` }}"));
     assert_int_equal(l.compilations, 258);
@@ -386,15 +415,23 @@ static void the_last_eight_long_results_are_shared(void **state)
     static const struct {
         const char *order;
         size_t copies;
-    } rows[] = { { "aa", 1 }, { "abab", 2 }, { "abcdefghabcdefgh", 8 }, { "abcdefghia", 10 }, { "abcdefghaiacdefgh", 9 }, { "abcdefghdabcefgh", 8 } };
+    } rows[] = { { "aa", 1 },
+                 { "abab", 2 },
+                 { "abcdefghabcdefgh", 8 },
+                 { "abcdefghia", 10 },
+                 { "abcdefghaiacdefgh", 9 },
+                 { "abcdefghdabcefgh", 8 } };
     struct fixture f;
     (void)state;
     begin(&f, "");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
-        says(&f, &(struct template_run){ .arena = &a, .data = tval_str(str_c(rows[i].order)) }, false,
-             "{{ range len . }}{{ $s := index $ . | printf `%1024c` }}{{ if ne (index $s 1023) (index $ .) }}!{{ end }}{{ end }}", ERR_NONE, "");
+        says(&f, &(struct template_run){ .arena = &a, .data = tval_str(str_c(rows[i].order)) },
+             false,
+             "{{ range len . }}{{ $s := index $ . | printf `%1024c` }}{{ if ne (index $s 1023) "
+             "(index $ .) }}!{{ end }}{{ end }}",
+             ERR_NONE, "");
         assert_int_equal(a.used_bytes / 1024, rows[i].copies);
         arena_deinit(&a);
     }
@@ -404,15 +441,26 @@ static void the_last_eight_long_results_are_shared(void **state)
 static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
 {
     static const char *const texts[] = {
-        "{{ printf `%401d` 1 }}", "{{ printf `%q` . }}", "{{ printf `%+q` . }}", "{{ html . }}",   "{{ js . }}",
-        "{{ title . }}",          "{{ toUpper . }}",     "{{ toJson . }}",       "{{ toJson (list . 1) }}",
+        "{{ printf `%401d` 1 }}",
+        "{{ printf `%q` . }}",
+        "{{ printf `%+q` . }}",
+        "{{ html . }}",
+        "{{ js . }}",
+        "{{ title . }}",
+        "{{ toUpper . }}",
+        "{{ toJson . }}",
+        "{{ toJson (list . 1) }}",
         "{{ append nil 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 }}",
     };
-    static const char *const pages[] = { "{{ list . }}", "<a b='{{ list . }}'>", "<title>{{ list . }}</title>", "<script>{{ . }}</script>" };
+    static const char *const pages[] = { "{{ list . }}", "<a b='{{ list . }}'>",
+                                         "<title>{{ list . }}</title>",
+                                         "<script>{{ . }}</script>" };
     struct fixture f;
     char long_text[401];
-    const struct template_run run = { .data = tval_str(str_of(memset(long_text, 'a', sizeof long_text), sizeof long_text)),
-                                      .memory_bytes_max = 1600 };
+    const struct template_run run = {
+        .data = tval_str(str_of(memset(long_text, 'a', sizeof long_text), sizeof long_text)),
+        .memory_bytes_max = 1600
+    };
     (void)state;
     begin(&f, "");
     says(&f, &run, false, "{{ printf `%400d` 1 | len }}", ERR_NONE, "400");
@@ -431,7 +479,8 @@ static void output_ends_at_the_tighter_of_two_bounds(void **state)
     begin(&f, "");
     for (size_t limit = 3; limit <= 5; limit++) {
         f.out.limit_bytes = limit;
-        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT, "at <12345>: the output is too large");
+        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT,
+             "at <12345>: the output is too large");
         assert_int_equal(f.out.overflow, limit <= 4);
         assert_int_equal(f.out.limit_bytes, limit);
     }
@@ -450,11 +499,16 @@ static void values_nest_as_deep_as_printers_follow(void **state)
     struct buf want = { 0 };
     (void)state;
     begin(&f, "");
-#define DEEP(n, action) "{{ $l := 1 }}{{ range " #n " }}{{ $l = list $l }}{{ end }}{{ " action " $l }}"
-    says(&f, &(struct template_run){ 0 }, false, DEEP(63, "print"), ERR_NONE, nested(&want, 63, "[", "1", "]"));
-    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "print"), ERR_LIMIT, "the result is too large");
-    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "toJson"), ERR_NONE, nested(&want, 64, "[", "1", "]"));
-    says(&f, &(struct template_run){ 0 }, false, DEEP(65, "toJson"), ERR_LIMIT, "json: value nested too deeply");
+#define DEEP(n, action)                                                                            \
+    "{{ $l := 1 }}{{ range " #n " }}{{ $l = list $l }}{{ end }}{{ " action " $l }}"
+    says(&f, &(struct template_run){ 0 }, false, DEEP(63, "print"), ERR_NONE,
+         nested(&want, 63, "[", "1", "]"));
+    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "print"), ERR_LIMIT,
+         "the result is too large");
+    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "toJson"), ERR_NONE,
+         nested(&want, 64, "[", "1", "]"));
+    says(&f, &(struct template_run){ 0 }, false, DEEP(65, "toJson"), ERR_LIMIT,
+         "json: value nested too deeply");
 #undef DEEP
     buf_deinit(&want);
     end(&f);
@@ -466,10 +520,17 @@ static void depth_is_of_what_is_open_and_not_of_what_was(void **state)
     struct buf text = { 0 };
     const struct template_run run = { 0 };
     (void)state;
-    begin(&f, "{{ define `r` }}{{ template `r` }}{{ end }}{{ define `p` }}{{ template `p` ((((((((((((1)))))))))))) }}{{ end }}");
-    says(&f, &run, true, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a", "{{ define `t` }}{{ end }}"), ERR_NONE, "a");
-    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"), ERR_LIMIT, ":1: max expression depth exceeded");
-    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"), ERR_LIMIT, "max expression depth exceeded");
+    begin(&f, "{{ define `r` }}{{ template `r` }}{{ end }}{{ define `p` }}{{ template `p` "
+              "((((((((((((1)))))))))))) }}{{ end }}");
+    says(&f, &run, true,
+         nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a",
+                "{{ define `t` }}{{ end }}"),
+         ERR_NONE, "a");
+    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"),
+         ERR_LIMIT, ":1: max expression depth exceeded");
+    says(&f, &run, false,
+         nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"), ERR_LIMIT,
+         "max expression depth exceeded");
     says(&f, &run, false, "{{ template `r` }}", ERR_LIMIT, ")");
     assert_non_null(strstr(f.err.text, ": exceeded maximum template depth ("));
     says(&f, &run, false, "{{ template `p` }}", ERR_LIMIT, ")");
@@ -484,11 +545,14 @@ static void frames_survive_growth_of_the_stack(void **state)
     (void)state;
     begin(&f, "{{ define `r` }}{{ $n := len . }}{{ if . }}{{ template `r` slice . 1 }}{{ end }}"
               "{{ if ne $n (len $) }}!{{ end }}{{ end }}");
-    struct template_run run = { .data = tval_str(str_c(nested(&text, TEMPLATE_DEPTH_MAX - 1, "a", "", ""))) };
+    struct template_run run = { .data = tval_str(
+                                    str_c(nested(&text, TEMPLATE_DEPTH_MAX - 1, "a", "", ""))) };
     says(&f, &run, false, "a{{ template `r` . }}b", ERR_NONE, "ab");
-    says(&f, &run, false, "{{ template `r` print . 1 }}", ERR_LIMIT, "exceeded maximum template depth (1000)");
+    says(&f, &run, false, "{{ template `r` print . 1 }}", ERR_LIMIT,
+         "exceeded maximum template depth (1000)");
     run.memory_bytes_max = 100000;
-    says(&f, &run, false, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}", ERR_LIMIT, "takes too much memory");
+    says(&f, &run, false, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}",
+         ERR_LIMIT, "takes too much memory");
     buf_deinit(&text);
     end(&f);
 }
@@ -501,8 +565,11 @@ static void variables_in_scope_are_limited(void **state)
     (void)state;
     begin(&f, "");
     says(&f, &run, false, nested(&text, 1024, "{{ $x := 1 }}", "{{ $x }}", ""), ERR_NONE, "1");
-    says(&f, &run, false, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT, "more than 1024 variables are in scope");
-    says(&f, &run, false, nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"), ERR_NONE, "");
+    says(&f, &run, false, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT,
+         "more than 1024 variables are in scope");
+    says(&f, &run, false,
+         nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"),
+         ERR_NONE, "");
     buf_deinit(&text);
     end(&f);
 }
@@ -516,8 +583,10 @@ static void route_label_nesting_is_limited(void **state)
     begin(&f, "");
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 16; i++)
-        chain[i] = (struct label){ arena_printf(&a, "%c", 'a' + i), arena_printf(&a, "{{ routeLabels `%c` }}", 'b' + i) };
-    const struct template_run run = { .hooks = &(struct template_hooks){ .route_labels = { chain, ARRAY_LEN(chain) } } };
+        chain[i] = (struct label){ arena_printf(&a, "%c", 'a' + i),
+                                   arena_printf(&a, "{{ routeLabels `%c` }}", 'b' + i) };
+    const struct template_run run = { .hooks = &(struct template_hooks){
+                                          .route_labels = { chain, ARRAY_LEN(chain) } } };
     assert_true(render(&f, &run, "{{ routeLabels `b` }}"));
     assert_false(render(&f, &run, "{{ routeLabels `a` }}"));
     assert_int_equal(f.err.code, ERR_LIMIT);
@@ -536,7 +605,8 @@ static void script_template_literal_nesting_is_limited(void **state)
         buf_reset(&text);
         buf_printf(&text, "<script>%s</script>", nested(&literals, n, "`${", "1", "}`"));
         says(&f, &run, true, text.p, n == 32 ? ERR_NONE : ERR_INVALID,
-             n == 32 ? text.p : "template literal is nested too deeply at \"${1}`}`}`}`}`}`}`}`}\"");
+             n == 32 ? text.p
+                     : "template literal is nested too deeply at \"${1}`}`}`}`}`}`}`}`}\"");
     }
     buf_deinit(&text);
     buf_deinit(&literals);
@@ -547,7 +617,8 @@ static void warm_html_rendering_does_not_allocate(void **state)
 {
     struct fixture f;
     const struct template_run run = { .data = tval_str(STR("a b")) };
-    const char *text = "<!-- c --><a href='/{{ . }}'>{{ len . }}</a>", *want = "<a href='/a%20b'>3</a>";
+    const char *text = "<!-- c --><a href='/{{ . }}'>{{ len . }}</a>",
+               *want = "<a href='/a%20b'>3</a>";
     (void)state;
     begin(&f, "");
     for (int i = 0; i < 3; i++)
@@ -569,7 +640,8 @@ static void a_text_has_a_greatest_length(void **state)
     buf_byte(&text, 'a');
     assert_false(template_check(buf_view(&text), &f.err));
     assert_false(template_set_parse(f.set, STR("long"), buf_view(&text), &f.err));
-    says(&f, &(struct template_run){ 0 }, false, text.p, ERR_LIMIT, "template: the text is too long");
+    says(&f, &(struct template_run){ 0 }, false, text.p, ERR_LIMIT,
+         "template: the text is too long");
     buf_deinit(&text);
     end(&f);
 }
@@ -585,12 +657,16 @@ static void one_text_is_compiled_for_each_name_and_each_engine(void **state)
     says(&f, &(struct template_run){ .name = STR("ab") }, false, "{{ `<` }}", ERR_NONE, "<");
     says(&f, &(struct template_run){ .name = STR("ab") }, true, "{{ `<` }}", ERR_NONE, "&lt;");
     says(&f, &(struct template_run){ .name = STR("a") }, false, "b{{ `<` }}", ERR_NONE, "b<");
-    says(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID, "a:1:3: executing \"a\" at <nil>: nil is not a command");
-    says(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID, "b:1:3: executing \"b\" at <nil>: nil is not a command");
-    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID, "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
+    says(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID,
+         "a:1:3: executing \"a\" at <nil>: nil is not a command");
+    says(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID,
+         "b:1:3: executing \"b\" at <nil>: nil is not a command");
+    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID,
+         "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
     says(&f, &(struct template_run){ .name = STR("x.tmpl"), .data = tval_bool(true) }, false,
          "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", ERR_NONE, "aa");
-    says(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID, "unexpected {{end}}");
+    says(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID,
+         "unexpected {{end}}");
     assert_int_equal(f.err.line, 3);
     end(&f);
 }
@@ -629,21 +705,30 @@ static struct zone *count_zones(void *arg, struct str name)
 static void a_route_label_is_rendered_once_and_as_what_asks_for_it(void **state)
 {
     static const struct label raw[] = {
-        { STR_INIT("a"), STR_INIT("{{ routeLabels `b` }}") }, { STR_INIT("b"), STR_INIT("{{ routeLabels `b` }}") },
-        { STR_INIT("empty"), STR_INIT("") },                  { STR_INIT("tag"), STR_INIT("{{ `<` }}{{ $x := now }}") },
+        { STR_INIT("a"), STR_INIT("{{ routeLabels `b` }}") },
+        { STR_INIT("b"), STR_INIT("{{ routeLabels `b` }}") },
+        { STR_INIT("empty"), STR_INIT("") },
+        { STR_INIT("tag"), STR_INIT("{{ `<` }}{{ $x := now }}") },
         { STR_INIT("wrong"), STR_INIT("a{{ end }}") },
     };
     struct fixture f;
     int asked = 0;
-    struct template_hooks hooks = { .arg = &asked, .zone = count_zones, .route_labels = { raw, ARRAY_LEN(raw) } };
+    struct template_hooks hooks = { .arg = &asked,
+                                    .zone = count_zones,
+                                    .route_labels = { raw, ARRAY_LEN(raw) } };
     const struct template_run run = { .hooks = &hooks };
     (void)state;
     begin(&f, "");
-    says(&f, &run, false, "{{ $x := 1 }}{{ range 9 }}{{ routeLabels `tag` }}{{ routeLabels `empty` }}{{ end }}{{ $x }}", ERR_NONE, "<<<<<<<<<1");
+    says(&f, &run, false,
+         "{{ $x := 1 }}{{ range 9 }}{{ routeLabels `tag` }}{{ routeLabels `empty` }}{{ end }}{{ $x "
+         "}}",
+         ERR_NONE, "<<<<<<<<<1");
     assert_int_equal(asked, 1);
     says(&f, &run, true, "{{ routeLabels `tag` }}", ERR_NONE, "&amp;lt;");
-    says(&f, &run, false, "{{ routeLabels `a` }}", ERR_INVALID, "route label cycle detected: b -> b");
-    says(&f, &run, false, "{{ routeLabels `wrong` }}", ERR_INVALID, "error calling routeLabels: template: :1: unexpected {{end}}");
+    says(&f, &run, false, "{{ routeLabels `a` }}", ERR_INVALID,
+         "route label cycle detected: b -> b");
+    says(&f, &run, false, "{{ routeLabels `wrong` }}", ERR_INVALID,
+         "error calling routeLabels: template: :1: unexpected {{end}}");
     says(&f, &run, false, "{{ routeLabels `none` | printf `%q` }}", ERR_NONE, "\"\"");
     end(&f);
     template_renderer_free(NULL);
@@ -660,7 +745,8 @@ static void a_long_result_does_not_leave_its_buffer_with_the_renderer(void **sta
     begin(&f, "");
     size_t before = __sanitizer_get_current_allocated_bytes();
     arena_init(&a, ARENA_NO_LIMIT);
-    says(&f, &(struct template_run){ .arena = &a }, false, "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
+    says(&f, &(struct template_run){ .arena = &a }, false,
+         "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
     arena_deinit(&a);
     assert_true(__sanitizer_get_current_allocated_bytes() < before + 500000);
     end(&f);

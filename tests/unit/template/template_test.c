@@ -29,8 +29,8 @@ static void pair_count(const void *self, struct tval *out)
     *out = tval_int(((const struct pair *)self)->count);
 }
 
-static bool pair_scale(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count, struct tval *out,
-                       struct err *err)
+static bool pair_scale(struct tval_call *c, const struct tval *self, const struct tval *args,
+                       size_t args_count, struct tval *out, struct err *err)
 {
     (void)c, (void)args_count;
     *out = tval_float((double)((const struct pair *)self->v.ref.p)->count * args[0].v.f);
@@ -54,17 +54,24 @@ static const struct tval_field pair_fields[] = {
 };
 static const struct tval_field box_fields[] = { { STR_INIT("V"), STR_INIT("V"), box_value, 0 } };
 static const struct tval_method pair_methods[] = { { STR_INIT("Scale"), "fb", pair_scale } };
-#define PAIR .kind = TVAL_STRUCT, .fields = pair_fields, .fields_count = 3, .methods = pair_methods, .methods_count = 1
+#define PAIR                                                                                       \
+    .kind = TVAL_STRUCT, .fields = pair_fields, .fields_count = 3, .methods = pair_methods,        \
+    .methods_count = 1
 static const struct tval_class pair_class = { STR_INIT("main.pair"), PAIR };
 static const struct tval_class pointer_class = { STR_INIT("*main.pair"), PAIR, .pointer = true };
-static const struct tval_class box_class = { STR_INIT("main.box"), TVAL_STRUCT, .fields = box_fields, .fields_count = 1 };
-static const struct tval_class level_class = { STR_INIT("main.level"), TVAL_STR, .string = level_string };
+static const struct tval_class box_class = { STR_INIT("main.box"), TVAL_STRUCT,
+                                             .fields = box_fields, .fields_count = 1 };
+static const struct tval_class level_class = { STR_INIT("main.level"), TVAL_STR,
+                                               .string = level_string };
 
-static const struct label two[] = { { STR_INIT("a"), STR_INIT("1") }, { STR_INIT("b"), STR_INIT("2") } };
+static const struct label two[] = { { STR_INIT("a"), STR_INIT("1") },
+                                    { STR_INIT("b"), STR_INIT("2") } };
 
 static struct tval data(void)
 {
-    static const struct pair pairs[] = { { STR_INIT("x<"), 3 }, { STR_INIT("x<"), 3 }, { STR_INIT("x<"), 4 }, { STR_INIT("y"), 3 } };
+    static const struct pair pairs[] = {
+        { STR_INIT("x<"), 3 }, { STR_INIT("x<"), 3 }, { STR_INIT("x<"), 4 }, { STR_INIT("y"), 3 }
+    };
     static struct tval boxed[5];
     static char ascii[128];
     for (size_t i = 0; i < sizeof ascii; i++)
@@ -100,7 +107,9 @@ static struct tval data(void)
         { STR("T"), tval_at_time((struct wire_time){ 1709290923, 123456789 }, 0) },
         { STR("Z"), tval_at_time((struct wire_time){ 1709290923, 123456789 }, -12600) },
     };
-    return tval_ref(&tval_dict_class, memcpy(arena_alloc(scenario_arena(), sizeof entries), entries, sizeof entries), ARRAY_LEN(entries));
+    return tval_ref(&tval_dict_class,
+                    memcpy(arena_alloc(scenario_arena(), sizeof entries), entries, sizeof entries),
+                    ARRAY_LEN(entries));
 }
 
 /* ---- the world ---- */
@@ -116,7 +125,8 @@ static struct zone *find_zone(void *arg, struct str name)
 }
 
 /* A sample for each letter of the query, with the letter as label k and its place as the value. */
-static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out, struct err *err)
+static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out,
+                  struct err *err)
 {
     struct template_sample *v = arena_alloc_array(c->arena, expr.n, sizeof *v);
     (void)arg;
@@ -135,7 +145,10 @@ static void begin(void)
     for (int part = 0; part < 2; part++) {
         buf_c(&tzif, "TZif2");
         buf_fill(&tzif, 0, 31);
-        buf_str(&tzif, STR("\0\0\0\1" "\0\0\0\4" "\0\0\16\20\0\0" "CET\0"));
+        buf_str(&tzif, STR("\0\0\0\1"
+                           "\0\0\0\4"
+                           "\0\0\16\20\0\0"
+                           "CET\0"));
     }
     buf_c(&tzif, "\nCET-1CEST,M3.5.0,M10.5.0/3\n");
     central = zone_parse(STR("Europe/Central"), buf_view(&tzif), &(struct err){ 0 });
@@ -149,12 +162,18 @@ static void end(void)
     zone_release(central);
 }
 
-static bool render(struct template_set *in, bool html, struct str text, struct buf *out, struct err *err)
+static bool render(struct template_set *in, bool html, struct str text, struct buf *out,
+                   struct err *err)
 {
     static const struct template_hooks hooks = {
-        .zone = find_zone, .query = query, .external_url = STR_INIT("http://p/x"), .path_prefix = STR_INIT("/x"),
+        .zone = find_zone,
+        .query = query,
+        .external_url = STR_INIT("http://p/x"),
+        .path_prefix = STR_INIT("/x"),
     };
-    const struct template_run run = { .data = data(), .now = { 1720000000, 250000000 }, .hooks = &hooks };
+    const struct template_run run = { .data = data(),
+                                      .now = { 1720000000, 250000000 },
+                                      .hooks = &hooks };
     struct template_renderer *r = template_renderer_new(in);
     bool ok = (html ? template_render_html : template_render_text)(r, &run, text, out, err);
     template_renderer_free(r);
@@ -210,12 +229,20 @@ static void probe(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "file", file }, { "text", text }, { "html", html }, { "prometheus", prometheus }, { "probe", probe }, { 0 },
+        { "file", file },   { "text", text },
+        { "html", html },   { "prometheus", prometheus },
+        { "probe", probe }, { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/template/syntax.scn", "tests/unit/template/exec.scn",          "tests/unit/template/functions.scn",
-        "tests/unit/template/printf.scn", "tests/unit/template/time.scn",          "tests/unit/template/html_contexts.scn",
-        "tests/unit/template/html.scn",   "tests/unit/template/html_escapers.scn", NULL,
+        "tests/unit/template/syntax.scn",
+        "tests/unit/template/exec.scn",
+        "tests/unit/template/functions.scn",
+        "tests/unit/template/printf.scn",
+        "tests/unit/template/time.scn",
+        "tests/unit/template/html_contexts.scn",
+        "tests/unit/template/html.scn",
+        "tests/unit/template/html_escapers.scn",
+        NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

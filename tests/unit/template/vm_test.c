@@ -1,12 +1,13 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "unit/template/render.h"
 
-static const struct label labels[] = { { STR_INIT("a"), STR_INIT("1") }, { STR_INIT("b"), STR_INIT("2") } };
+static const struct label labels[] = { { STR_INIT("a"), STR_INIT("1") },
+                                       { STR_INIT("b"), STR_INIT("2") } };
 static struct tval_entry entries[3];
 static struct template_run run;
 
@@ -15,7 +16,9 @@ static int setup(void **state)
     (void)state;
     entries[0] = (struct tval_entry){ STR("L"), tval_labels((struct labels){ labels, 2 }) };
     entries[1] = (struct tval_entry){ STR("S"), tval_str(STR("text")) };
-    entries[2] = (struct tval_entry){ STR("T"), tval_at_time((struct wire_time){ 1709287200, 123456789 }, 0) };
+    entries[2] =
+        (struct tval_entry){ STR("T"),
+                             tval_at_time((struct wire_time){ 1709287200, 123456789 }, 0) };
     run = (struct template_run){ .data = DATA(entries), .now = { 1700000000, 0 } };
     return 0;
 }
@@ -24,7 +27,8 @@ static void actions_print_values_as_go_does(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ .S }} {{ 1 }} {{ 1.5 }} {{ 1e6 }} {{ true }} {{ 'x' }}", "text 1 1.5 1e+06 true 120", NULL },
+        { "{{ .S }} {{ 1 }} {{ 1.5 }} {{ 1e6 }} {{ true }} {{ 'x' }}", "text 1 1.5 1e+06 true 120",
+          NULL },
         { "{{ .L }}", "map[a:1 b:2]", NULL },
         { "{{ list 1 \"a\" nil }}", "[1 a <nil>]", NULL },
         { "{{ .T }}", "2024-03-01 10:00:00.123456789 +0000 UTC", NULL },
@@ -40,10 +44,13 @@ static void control_structures_nest_and_scope_variables(void **state)
         { "{{ if 0 }}a{{ else if 1 }}b{{ else }}c{{ end }}", "b", NULL },
         { "{{ with 0 }}a{{ else with 2 }}{{ . }}{{ end }}", "2", NULL },
         { "{{ range $k, $v := .L }}{{ $k }}={{ $v }};{{ end }}", "a=1;b=2;", NULL },
-        { "{{ range 3 }}{{ . }}{{ else }}e{{ end }}{{ range 0 }}x{{ else }}e{{ end }}", "012e", NULL },
-        { "{{ range $i := 5 }}{{ if eq $i 3 }}{{ break }}{{ end }}{{ if eq $i 1 }}{{ continue }}{{ end }}{{ $i }}{{ end }}",
+        { "{{ range 3 }}{{ . }}{{ else }}e{{ end }}{{ range 0 }}x{{ else }}e{{ end }}", "012e",
+          NULL },
+        { "{{ range $i := 5 }}{{ if eq $i 3 }}{{ break }}{{ end }}{{ if eq $i 1 }}{{ continue }}{{ "
+          "end }}{{ $i }}{{ end }}",
           "02", NULL },
-        { "{{ $x := 1 }}{{ if true }}{{ $x = 2 }}{{ $x := 3 }}{{ $x }}{{ end }}{{ $x }}", "32", NULL },
+        { "{{ $x := 1 }}{{ if true }}{{ $x = 2 }}{{ $x := 3 }}{{ $x }}{{ end }}{{ $x }}", "32",
+          NULL },
         { "{{ with .S }}{{ . }}{{ $.S }}{{ end }}", "texttext", NULL },
     };
     CHECK_TEXTS(rows, &run);
@@ -56,8 +63,10 @@ static void definitions_are_called_with_their_own_dot(void **state)
         { "{{ define \"x\" }}<{{ . }}{{ $ }}>{{ end }}{{ template \"x\" .S }}{{ template \"x\" }}",
           "<texttext><<no value><no value>>", NULL },
         { "{{ block \"b\" 1 }}{{ . }}{{ end }}", "1", NULL },
-        { "{{ define \"x\" }}a{{ end }}{{ define \"x\" }} {{ end }}{{ template \"x\" }}", "a", NULL },
-        { "{{ define \"x\" }}1{{ end }}{{ define \"x\" }}2{{ end }}", NULL, "multiple definition of template \"x\"" },
+        { "{{ define \"x\" }}a{{ end }}{{ define \"x\" }} {{ end }}{{ template \"x\" }}", "a",
+          NULL },
+        { "{{ define \"x\" }}1{{ end }}{{ define \"x\" }}2{{ end }}", NULL,
+          "multiple definition of template \"x\"" },
         { "{{ if false }}{{ template \"nope\" }}{{ end }}ok", "ok", NULL },
         { "{{ template \"nope\" }}", NULL, "template \"nope\" not defined" },
     };
@@ -68,8 +77,10 @@ static void failures_name_place_and_node(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ .S.x }}", NULL, "template: :1:5: executing \"\" at <.S.x>: can't evaluate field x in type string" },
-        { "a\n  {{ toUpper 1 }}", NULL, "template: :2:13: executing \"\" at <1>: expected string; found 1" },
+        { "{{ .S.x }}", NULL,
+          "template: :1:5: executing \"\" at <.S.x>: can't evaluate field x in type string" },
+        { "a\n  {{ toUpper 1 }}", NULL,
+          "template: :2:13: executing \"\" at <1>: expected string; found 1" },
         { "{{ define \"t\" }}{{ index . 5 }}{{ end }}{{ template \"t\" (list 1) }}", NULL,
           "executing \"t\" at <index . 5>: error calling index: index out of range: 5" },
         { "{{ nil }}", NULL, "<nil>: nil is not a command" },
@@ -77,7 +88,8 @@ static void failures_name_place_and_node(void **state)
         { "{{ 1 2 }}", NULL, "can't give argument to non-function 1" },
         { "{{ toUpper }}", NULL, "wrong number of args for toUpper: want 1 got 0" },
         { "{{ toUpper nil }}", NULL, "cannot assign nil to string" },
-        { "{{ \"a\" | safeHtml | toUpper }}", NULL, "wrong type for value; expected string; got template.HTML" },
+        { "{{ \"a\" | safeHtml | toUpper }}", NULL,
+          "wrong type for value; expected string; got template.HTML" },
         { "{{ range .S }}{{ end }}", NULL, "range can't iterate over text" },
     };
     CHECK_TEXTS(rows, &run);
@@ -151,7 +163,8 @@ static void comparisons_refuse_mixed_kinds(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ eq 1 2 1 }}{{ ne \"a\" \"b\" }}{{ lt 1 2 }}{{ ge 2.0 1.5 }}", "truetruetruetrue", NULL },
+        { "{{ eq 1 2 1 }}{{ ne \"a\" \"b\" }}{{ lt 1 2 }}{{ ge 2.0 1.5 }}", "truetruetruetrue",
+          NULL },
         { "{{ eq nil nil }}{{ eq .S nil }}", "truefalse", NULL },
         { "{{ eq 1 1.0 }}", NULL, "incompatible types for comparison" },
         { "{{ lt true false }}", NULL, "invalid type for comparison" },

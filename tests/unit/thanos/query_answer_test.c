@@ -28,11 +28,14 @@ static void results(void **state)
     (void)state;
     arena_init(&a.arena, ARENA_NO_LIMIT);
     assert_true(read(&a, "{\"status\":\"success\",\"data\":{\"resultType\":\"vector\",\"result\":["
-                         "{\"metric\":{\"job\":\"b\",\"a\":\"x\"},\"value\":[1.5,\"+Inf\"]},{\"metric\":{},\"value\":[1.5,\"-2.5e3\"]},"
-                         "{\"metric\":{\"h\":\"1\"},\"histogram\":[1.5,{\"count\":\"3\"}]}]},\"warnings\":[\"one\",\"two\"]}"));
+                         "{\"metric\":{\"job\":\"b\",\"a\":\"x\"},\"value\":[1.5,\"+Inf\"]},{"
+                         "\"metric\":{},\"value\":[1.5,\"-2.5e3\"]},"
+                         "{\"metric\":{\"h\":\"1\"},\"histogram\":[1.5,{\"count\":\"3\"}]}]},"
+                         "\"warnings\":[\"one\",\"two\"]}"));
     assert_int_equal(a.found.n, 2);
     assert_true(isinf(a.found.v[0].v) && a.found.v[1].v == -2500 && a.found.v[1].labels.n == 0);
-    assert_true(str_eq(labels_get(a.found.v[0].labels, STR("job")), STR("b")) && str_eq(a.found.v[0].labels.v[0].name, STR("a")));
+    assert_true(str_eq(labels_get(a.found.v[0].labels, STR("job")), STR("b")) &&
+                str_eq(a.found.v[0].labels.v[0].name, STR("a")));
     assert_int_equal(a.warnings.n, 2);
     assert_true(read(&a, "{\"data\":{\"result\":[7,\"3\"],\"resultType\":\"scalar\"}}"));
     assert_true(a.found.n == 1 && a.found.v[0].v == 3 && a.warnings.n == 0);
@@ -45,10 +48,14 @@ static void refused(void **state)
     static const struct {
         const char *body, *why;
     } cases[] = {
-        { "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"no such function\"}", "no such function" },
-        { "{\"data\":{\"resultType\":\"matrix\",\"result\":[]}}", "unknown response type: 'matrix'" },
-        { "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{},\"value\":[1,\"x\"]}]}}", NULL },
-        { "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{},\"value\":[1]}]}}", NULL },
+        { "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"no such function\"}",
+          "no such function" },
+        { "{\"data\":{\"resultType\":\"matrix\",\"result\":[]}}",
+          "unknown response type: 'matrix'" },
+        { "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{},\"value\":[1,\"x\"]}]}}",
+          NULL },
+        { "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{},\"value\":[1]}]}}",
+          NULL },
         { "<html>", NULL },
         { "{}", NULL },
         { "", NULL },

@@ -8,7 +8,8 @@
 
 #include <cmocka.h>
 
-static bool read(struct arena *a, const char *query, int64_t step_ms, struct view_options *o, struct err *err)
+static bool read(struct arena *a, const char *query, int64_t step_ms, struct view_options *o,
+                 struct err *err)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct query_defaults d = { .replica_labels = { own, 1 }, .partial = true };
@@ -26,7 +27,10 @@ static void parameters(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(read(&a, "", 0, &o, &err));
     assert_true(o.dedup && o.partial && o.resolution_ms == 0 && o.replica_labels.n == 1);
-    assert_true(read(&a, "dedup=F&partial_response=0&max_source_resolution=auto&replicaLabels[]=a&replicaLabels[]=b", 100000, &o, &err));
+    assert_true(read(
+        &a,
+        "dedup=F&partial_response=0&max_source_resolution=auto&replicaLabels[]=a&replicaLabels[]=b",
+        100000, &o, &err));
     assert_true(!o.dedup && !o.partial && o.resolution_ms == 20000 && o.replica_labels.n == 2);
     assert_true(read(&a, "max_source_resolution=1h", 0, &o, &err) && o.resolution_ms == 3600000);
     assert_true(read(&a, "max_source_resolution=300", 0, &o, &err) && o.resolution_ms == 300000);
@@ -49,6 +53,7 @@ static void looking_back_over_coarse_samples(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(parameters), cmocka_unit_test(looking_back_over_coarse_samples) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(parameters),
+                                        cmocka_unit_test(looking_back_over_coarse_samples) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,9 +1,9 @@
 /* tsdb/db: which blocks go, which stop the start, and what is said and counted of them; bounds; what an operator asks for. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "block/file.h"
@@ -40,7 +40,11 @@ static struct world begin(int64_t block_max_ms)
 {
     struct world w = { .fs = memfs_new() };
     struct err err = { 0 };
-    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs), .dir = STR("d"), .block_ms = RANGE_MS, .block_max_ms = block_max_ms, .seed = 7 };
+    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs),
+                                 .dir = STR("d"),
+                                 .block_ms = RANGE_MS,
+                                 .block_max_ms = block_max_ms,
+                                 .seed = 7 };
     assert_true(tsdb_open(&w.o, NOW, &w.db, &err));
     for (int64_t t = NOW; t < NOW + 120 * MINUTE; t += MINUTE)
         write_at(&w, t);
@@ -122,7 +126,9 @@ static void end(struct world *w)
 static void the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most(void **state)
 {
     const int64_t most = 31 * 24 * 60 * MINUTE;
-    const int64_t cases[][2] = { { 0, most }, { 1, 0 }, { 109, 10 }, { 10 * most - 1, most - 1 }, { 11 * most - 1, most } };
+    const int64_t cases[][2] = {
+        { 0, most }, { 1, 0 }, { 109, 10 }, { 10 * most - 1, most - 1 }, { 11 * most - 1, most }
+    };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_int_equal(tsdb_block_max_ms(cases[i][0]), cases[i][1]);
@@ -136,7 +142,8 @@ static void names_of_blocks_ascend_although_the_clock_stands_or_goes_back(void *
     (void)state;
     rng_seed(&rng, w.o.seed);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(tsdb_new_ulid(w.db, NOW + cases[i][0]).text, ulid_new(NOW + cases[i][1], &rng).text);
+        assert_string_equal(tsdb_new_ulid(w.db, NOW + cases[i][0]).text,
+                            ulid_new(NOW + cases[i][1], &rng).text);
     assert_int_equal(w.db->head.wal.pending_max_bytes, 256u << 20);
     end(&w);
 }
@@ -155,7 +162,8 @@ static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
         assert_string_equal(err.text, "too many appenders are open");
     }
     w.db->head.index.next_id = UINT32_MAX - 1;
-    assert_int_equal(append_sample(a, &(series_ref){ 0 }, &(struct labels){ &name, 1 }, 1, 1), APPEND_REFUSED);
+    assert_int_equal(append_sample(a, &(series_ref){ 0 }, &(struct labels){ &name, 1 }, 1, 1),
+                     APPEND_REFUSED);
     append_rollback(a);
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
     assert_ptr_equal(other, a);
@@ -165,8 +173,10 @@ static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
 
 static void labels_with_the_same_hash_are_another_series(void **state)
 {
-    const struct label v[] = { { STR("a"), STR("x") }, { STR("b"), STR("x") }, { STR("c"), STR("x") },
-                               { STR("b"), STR("x") }, { STR("b"), STR("x") }, { STR("a"), STR("x") }, { STR("b"), STR("y") } };
+    const struct label v[] = { { STR("a"), STR("x") }, { STR("b"), STR("x") },
+                               { STR("c"), STR("x") }, { STR("b"), STR("x") },
+                               { STR("b"), STR("x") }, { STR("a"), STR("x") },
+                               { STR("b"), STR("y") } };
     const struct labels others[] = { { v, 1 }, { v, 3 }, { v + 3, 2 }, { v + 5, 2 } };
     struct world w = begin_empty();
     struct head *h = &w.db->head;
@@ -193,7 +203,8 @@ static void series_beyond_the_first_huge_page_have_records_of_their_own(void **s
     (void)state;
     for (uint32_t i = 0; i < n; i++) {
         const struct label l = { STR("i"), str_of((const char *)&i, sizeof i) };
-        assert_true(head_series_get(h, (struct labels){ &l, 1 }, 0, true, &created, &slot) && created && slot == i);
+        assert_true(head_series_get(h, (struct labels){ &l, 1 }, 0, true, &created, &slot) &&
+                    created && slot == i);
     }
     for (uint32_t i = 0; i < n; i++)
         assert_true(head_at(h, i)->ref == i + 1 && head_at(h, i)->id == i);
@@ -213,7 +224,8 @@ static uint64_t write_batch(struct tsdb_builder *b, int64_t n, bool with_histogr
     for (int64_t i = 0; i < n; i++)
         assert_true(append_sample(a, &ref, &(struct labels){ names, 1 }, ++t, 1) == APPEND_OK);
     if (with_histogram)
-        assert_true(append_histogram(a, &(series_ref){ 0 }, &(struct labels){ names + 1, 1 }, t, &(struct int_histogram){ 0 }, NULL) == APPEND_OK);
+        assert_true(append_histogram(a, &(series_ref){ 0 }, &(struct labels){ names + 1, 1 }, t,
+                                     &(struct int_histogram){ 0 }, NULL) == APPEND_OK);
     append_rollback(a);
     return alloc_count() - before;
 }
@@ -239,7 +251,8 @@ static void selections_are_all_forgotten_at_their_bound(void **state)
 {
     struct world w = begin_empty();
     struct selections *s = &w.db->head.selections;
-    struct matcher names[] = { { .name = STR("a"), .value = STR("x") }, { .name = STR("b"), .value = STR("x") } };
+    struct matcher names[] = { { .name = STR("a"), .value = STR("x") },
+                               { .name = STR("b"), .value = STR("x") } };
     const uint32_t slot = 0;
     (void)state;
     write_at(&w, NOW);
@@ -271,7 +284,8 @@ int main(void)
         cmocka_unit_test(a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch),
         cmocka_unit_test(selections_are_all_forgotten_at_their_bound),
     };
-    static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn", NULL };
+    static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn",
+                                         NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
     return failed + tsdb_world_main(paths);
 }

@@ -1,9 +1,9 @@
 /* The buffer of exemplars, against a list that is kept the slow way: late ones take their place, the oldest arrivals make room. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
@@ -18,7 +18,9 @@ struct arrival {
 
 static struct labels series_of(unsigned i)
 {
-    static struct label names[SERIES] = { { STR_INIT("i"), STR_INIT("0") }, { STR_INIT("i"), STR_INIT("1") }, { STR_INIT("i"), STR_INIT("2") } };
+    static struct label names[SERIES] = { { STR_INIT("i"), STR_INIT("0") },
+                                          { STR_INIT("i"), STR_INIT("1") },
+                                          { STR_INIT("i"), STR_INIT("2") } };
     return (struct labels){ &names[i], 1 };
 }
 
@@ -60,7 +62,8 @@ static void late_ones_within_the_window_are_kept_in_order_of_time(void **state)
     struct rng rng;
     rng_seed(&rng, 5);
     for (int64_t step = 0; step < STEPS; step++) {
-        const struct arrival one = { (unsigned)rng_below(&rng, SERIES), 2 * step - (int64_t)rng_below(&rng, 2 * WINDOW) };
+        const struct arrival one = { (unsigned)rng_below(&rng, SERIES),
+                                     2 * step - (int64_t)rng_below(&rng, 2 * WINDOW) };
         const struct exemplar e = { .has_t = true, .t = one.t, .value = (double)one.t };
         if (exemplar_ring_add(r, series_of(one.series), &e, WINDOW)) {
             memmove(left, left + (n == PLACES), (n - (n == PLACES)) * sizeof *left);
@@ -78,7 +81,8 @@ static void without_a_window_late_ones_are_refused(void **state)
 {
     (void)state;
     struct exemplar_ring *r = exemplar_ring_new(PLACES);
-    const struct exemplar now = { .has_t = true, .t = 100, .value = 1 }, late = { .has_t = true, .t = 90, .value = 1 };
+    const struct exemplar now = { .has_t = true, .t = 100, .value = 1 },
+                          late = { .has_t = true, .t = 90, .value = 1 };
     assert_true(exemplar_ring_add(r, series_of(0), &now, 0));
     assert_int_equal(exemplar_ring_check(r, series_of(0), &late, 0), APPEND_EXEMPLAR_OUT_OF_ORDER);
     assert_int_equal(exemplar_ring_check(r, series_of(0), &late, 10), APPEND_EXEMPLAR_OUT_OF_ORDER);

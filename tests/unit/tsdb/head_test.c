@@ -1,9 +1,9 @@
 /* tsdb/head with threads: writers and readers at once, and the log read back with helpers. Runs in the TSan tier, too. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/log.h"
 #include "base/mem.h"
@@ -26,8 +26,13 @@ static struct tsdb *open_db(struct memfs *m, unsigned threads)
 {
     struct tsdb *db;
     struct err err = { 0 };
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = BLOCK, .out_of_order_ms = BLOCK / 2,
-                              .wal_segment_bytes = 1u << 20, .replay_threads = threads, .seed = 7 };
+    struct tsdb_options o = { .fs = memfs_fs(m),
+                              .dir = STR("d"),
+                              .block_ms = BLOCK,
+                              .out_of_order_ms = BLOCK / 2,
+                              .wal_segment_bytes = 1u << 20,
+                              .replay_threads = threads,
+                              .seed = 7 };
     if (!tsdb_open(&o, NOW, &db, &err))
         fail_msg("%s", err.text);
     return db;
@@ -41,7 +46,8 @@ struct work {
     struct tsdb *db;
     unsigned number;
     _Atomic bool *done;
-    pthread_barrier_t *step; /* writers keep together: what is far behind the newest sample is refused */
+    pthread_barrier_t
+        *step; /* writers keep together: what is far behind the newest sample is refused */
     uint64_t failures;
 };
 
@@ -116,7 +122,8 @@ static void *reads(void *arg)
         double last = -1;
         size_t seen = 0;
         arena_init(&a, ARENA_NO_LIMIT);
-        if (!matcher_init(&writer, MATCH_EQ, STR("writer"), str_of("0123456789" + w->number % WRITERS, 1), &err) ||
+        if (!matcher_init(&writer, MATCH_EQ, STR("writer"),
+                          str_of("0123456789" + w->number % WRITERS, 1), &err) ||
             !storage_querier(tsdb_storage(w->db), &a, INT64_MIN, INT64_MAX, &q, &err) ||
             !querier_select(q, &ms, NULL, &set, &err))
             return w->failures++, NULL;
@@ -168,8 +175,14 @@ static void readers_see_whole_batches_while_writers_and_maintenance_run(void **s
     pthread_t threads[ALL];
     pthread_barrier_init(&step, NULL, WRITERS);
     for (unsigned i = 0; i < ALL; i++) {
-        work[i] = (struct work){ .db = db, .number = i < WRITERS ? i : i - WRITERS, .done = &done, .step = &step };
-        pthread_create(&threads[i], NULL, i < WRITERS ? writes : i < ALL - 1 ? reads : maintains, &work[i]);
+        work[i] = (struct work){
+            .db = db, .number = i < WRITERS ? i : i - WRITERS, .done = &done, .step = &step
+        };
+        pthread_create(&threads[i], NULL,
+                       i < WRITERS   ? writes
+                       : i < ALL - 1 ? reads
+                                     : maintains,
+                       &work[i]);
     }
     for (unsigned i = 0; i < WRITERS; i++)
         pthread_join(threads[i], NULL);
@@ -203,8 +216,11 @@ static void put_many(struct tsdb *db, int64_t t, unsigned from, unsigned step, d
         }
         struct histogram_span span = { 0, 1 };
         int64_t delta = (int64_t)value + i;
-        struct int_histogram h = { .count = (uint64_t)delta, .sum = value, .positive = { &span, 1, &delta, 1 } };
-        assert_int_equal(value == 7 ? append_sample(a, &ref, &ls, t, stale_nan()) : append_histogram(a, &ref, &ls, t, &h, NULL),
+        struct int_histogram h = { .count = (uint64_t)delta,
+                                   .sum = value,
+                                   .positive = { &span, 1, &delta, 1 } };
+        assert_int_equal(value == 7 ? append_sample(a, &ref, &ls, t, stale_nan())
+                                    : append_histogram(a, &ref, &ls, t, &h, NULL),
                          APPEND_OK);
     }
     assert_true(append_commit(a, &err));
@@ -249,7 +265,8 @@ static void log_reads_back_the_same_with_and_without_helpers(void **state)
     size_t want_n, n;
     for (unsigned k = 0; k < 9; k++)
         put_many(db, NOW + (int64_t)k * 15000, k % 3 == 2 ? 1 : 0, k % 3 + 1, k);
-    put_many(db, NOW + INT64_C(40) * 24 * 3600 * 1000, 3, 11, 3); /* further off than a difference of 32 bits */
+    put_many(db, NOW + INT64_C(40) * 24 * 3600 * 1000, 3, 11,
+             3); /* further off than a difference of 32 bits */
     struct err err = { 0 };
     struct matcher v;
     struct matchers ms = { &v, 1 };
@@ -286,7 +303,9 @@ static void noisy_chunks_survive_growth_and_restart(void **state)
             struct labels ls = labels_of(v, text, 0, i);
             x ^= x << 13, x ^= x >> 7, x ^= x << 17;
             double value = i < 5 ? 1 : i < 10 ? (double)k * 15 : (double)(x >> (40 - i)) / 3;
-            assert_int_equal(append_sample(a, &ref, &ls, NOW + k * 1000 + (int64_t)(x % (i + 1)), value), APPEND_OK);
+            assert_int_equal(
+                append_sample(a, &ref, &ls, NOW + k * 1000 + (int64_t)(x % (i + 1)), value),
+                APPEND_OK);
         }
         assert_true(append_commit(a, &err));
         if (k % 37 == 36) {
@@ -320,8 +339,12 @@ static struct tsdb *open_small_chunks(struct memfs *m)
 {
     struct tsdb *db;
     struct err err = { 0 };
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = BLOCK, .out_of_order_ms = BLOCK / 2,
-                              .out_of_order_chunk = 4, .seed = 7 };
+    struct tsdb_options o = { .fs = memfs_fs(m),
+                              .dir = STR("d"),
+                              .block_ms = BLOCK,
+                              .out_of_order_ms = BLOCK / 2,
+                              .out_of_order_chunk = 4,
+                              .seed = 7 };
     assert_true(tsdb_open(&o, NOW, &db, &err));
     return db;
 }
@@ -438,7 +461,9 @@ static void a_query_that_begins_at_the_last_sample_of_a_block_finds_it(void **st
 
 static void fill_a_chunk(struct memfs *m, bool snapshot)
 {
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = snapshot };
+    struct tsdb_options o = {
+        .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = snapshot
+    };
     struct tsdb *db;
     struct err err = { 0 };
     if (!tsdb_open(&o, NOW, &db, &err))
@@ -498,7 +523,9 @@ static void a_power_cut_leaves_no_torn_file_of_chunks(void **state)
 
 static size_t samples_with_snapshot(struct memfs *m, bool killed)
 {
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = true };
+    struct tsdb_options o = {
+        .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = true
+    };
     struct tsdb *db;
     struct err err = { 0 };
     assert_true(tsdb_open(&o, NOW, &db, &err));
@@ -555,7 +582,11 @@ static void a_snapshot_is_read_without_a_log(void **state)
 
 static struct tsdb *kill_and_open(struct memfs *m, struct tsdb *db)
 {
-    const struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = BLOCK, .out_of_order_ms = BLOCK / 2, .exemplars_max = 10 };
+    const struct tsdb_options o = { .fs = memfs_fs(m),
+                                    .dir = STR("d"),
+                                    .block_ms = BLOCK,
+                                    .out_of_order_ms = BLOCK / 2,
+                                    .exemplars_max = 10 };
     struct err err = { 0 };
     memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
     tsdb_close(db);
@@ -570,7 +601,8 @@ static void damage_log(struct memfs *m)
 {
     char path[32];
     struct buf file = { 0 }, next = { 0 };
-    for (int i = 0; snprintf(path, sizeof path, "d/wal/%08d", i + 1), memfs_get(m, str_c(path), &next); i++) {
+    for (int i = 0;
+         snprintf(path, sizeof path, "d/wal/%08d", i + 1), memfs_get(m, str_c(path), &next); i++) {
         snprintf(path, sizeof path, "d/wal/%08d", i);
         buf_reset(&file);
         assert_true(memfs_get(m, str_c(path), &file));
@@ -604,7 +636,8 @@ static void a_damaged_log_costs_nothing_that_memory_has(void **state)
 /* Whoever needs room removes files of the log; one of them is being written. */
 static void a_log_that_somebody_removed_is_written_again(void **state)
 {
-    static const char *const removed[] = { "d/wal/00000000", "d/wal/00000001", "d/wal/00000002", "d/wal/00000003", "" };
+    static const char *const removed[] = { "d/wal/00000000", "d/wal/00000001", "d/wal/00000002",
+                                           "d/wal/00000003", "" };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(removed); i++) {
         struct memfs *m = memfs_new();
@@ -738,7 +771,9 @@ static void a_kill_after_a_look_at_either_log_loses_nothing(void **state)
         assert_true(!finished || wal_cut(late ? &db->head.wbl : &db->head.wal, &err));
         tsdb_maintain(db, NOW, NULL);
         tsdb_maintain(db, NOW, NULL);
-        assert_int_equal(counter_get(late ? &db->head.stats.wbl_corruptions : &db->head.stats.wal_corruptions), 1);
+        assert_int_equal(
+            counter_get(late ? &db->head.stats.wbl_corruptions : &db->head.stats.wal_corruptions),
+            1);
         assert_true(fs_remove_tree(memfs_fs(m), STR("d/chunks_head"), &err));
         db = kill_and_open(m, db);
         assert_int_equal(samples_in(db), 11);
@@ -785,8 +820,12 @@ static void a_log_from_memory_has_exemplars_and_integer_histograms(void **state)
     const struct labels ls = labels_of(v, text, 0, 0);
     struct tsdb *db = kill_and_open(m, NULL);
     assert_true(storage_appender(tsdb_storage(db), NULL, &a, &err));
-    assert_int_equal(append_histogram(a, &ref, &ls, NOW, &(struct int_histogram){ .sum = 1 }, NULL), APPEND_OK);
-    assert_int_equal(append_exemplar(a, ref, &(struct exemplar){ .labels = { v + 1, 1 }, .t = NOW, .has_t = true }), APPEND_OK);
+    assert_int_equal(append_histogram(a, &ref, &ls, NOW, &(struct int_histogram){ .sum = 1 }, NULL),
+                     APPEND_OK);
+    assert_int_equal(
+        append_exemplar(a, ref,
+                        &(struct exemplar){ .labels = { v + 1, 1 }, .t = NOW, .has_t = true }),
+        APPEND_OK);
     assert_true(append_commit(a, &err));
     harm(m, "d/wal/00000000", HARM_REMOVE);
     tsdb_maintain(db, NOW, NULL);
@@ -837,7 +876,8 @@ static void a_log_from_memory_has_the_commit_that_was_under_way(void **state)
     while (tsdb_tail_end(db).offset == before)
         usleep(1000);
     assert_int_equal(pthread_create(&maintainer, NULL, maintains_once, db), 0);
-    usleep(100000); /* for a maintenance that does not wait to get ahead; one that waits passes however long this takes */
+    usleep(
+        100000); /* for a maintenance that does not wait to get ahead; one that waits passes however long this takes */
     lock_give(stripe);
     pthread_join(committer, NULL);
     pthread_join(maintainer, NULL);
@@ -891,7 +931,8 @@ static void a_stale_histogram_may_come_twice(void **state)
         struct err err = { 0 };
         series_ref ref = 0;
         assert_true(storage_appender(tsdb_storage(db), NULL, &a, &err));
-        assert_int_equal(append_histogram(a, &ref, &(struct labels){ &name, 1 }, NOW, &stale, NULL), APPEND_OK);
+        assert_int_equal(append_histogram(a, &ref, &(struct labels){ &name, 1 }, NOW, &stale, NULL),
+                         APPEND_OK);
         assert_true(append_commit(a, &err));
     }
     tsdb_close(db);
@@ -984,8 +1025,11 @@ static void values_in_a_block_are_those_of_the_series_that_match(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_querier(tsdb_storage(db), &a, NOW, NOW + 2000, &q, &err));
     for (int is_there = 0; is_there <= 1; is_there++) {
-        struct matcher writer = { .op = MATCH_EQ, .name = STR("writer"), .value = is_there ? STR("0") : STR("1") };
-        assert_true(querier_label_values(q, STR("i"), &(struct matchers){ &writer, 1 }, 0, &values, &err));
+        struct matcher writer = { .op = MATCH_EQ,
+                                  .name = STR("writer"),
+                                  .value = is_there ? STR("0") : STR("1") };
+        assert_true(
+            querier_label_values(q, STR("i"), &(struct matchers){ &writer, 1 }, 0, &values, &err));
         assert_int_equal(values.n, is_there);
     }
     querier_close(q);

@@ -54,7 +54,9 @@ static void turn_commit(struct model *m, size_t back)
         }
     }
     m->commits[m->n] = isolation_commit_begin(&m->iso);
-    assert_true(m->n == 0 || m->commits[m->n] == (m->commits[m->n - 1] == UINT32_MAX ? 1 : m->commits[m->n - 1] + 1));
+    assert_true(m->n == 0 ||
+                m->commits[m->n] ==
+                    (m->commits[m->n - 1] == UINT32_MAX ? 1 : m->commits[m->n - 1] + 1));
     m->n++;
 }
 
@@ -106,7 +108,8 @@ static void a_reader_sees_what_had_ended_when_it_began_also_where_numbers_wrap(v
         for (int step = 0; step < STEPS; step++) {
             const uint64_t what = rng_below(&r, 8), who = rng_below(&r, USERS);
             if (what < 4)
-                turn_user(&m, what < 3 ? &m.readers[who] : &m.appenders[who], what < 3, (int64_t)rng_below(&r, 4));
+                turn_user(&m, what < 3 ? &m.readers[who] : &m.appenders[who], what < 3,
+                          (int64_t)rng_below(&r, 4));
             else if (what < 7)
                 turn_commit(&m, (size_t)who);
             else

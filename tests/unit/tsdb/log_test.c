@@ -1,10 +1,10 @@
 /* tsdb/wal: what is logged is read back; what is damaged is cut off behind the last whole record; a full disk costs
  * nothing but time. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"
@@ -33,7 +33,10 @@ static struct str numbered(struct buf *b, uint32_t i)
 {
     buf_reset(b);
     buf_be32(b, i);
-    buf_fill(b, (char)i, i % 7 == 0 ? 100000 : i % 5 == 0 ? WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER - 4 : i * 37 % 3000);
+    buf_fill(b, (char)i,
+             i % 7 == 0   ? 100000
+             : i % 5 == 0 ? WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER - 4
+                          : i * 37 % 3000);
     return buf_view(b);
 }
 
@@ -70,7 +73,8 @@ static uint32_t count(struct fs *fs, bool *damaged, uint32_t *segment, uint64_t 
     return n;
 }
 
-static void write_numbered(struct memfs *m, uint32_t n, enum wal_compression how, uint64_t segment_bytes)
+static void write_numbered(struct memfs *m, uint32_t n, enum wal_compression how,
+                           uint64_t segment_bytes)
 {
     struct wal w;
     struct err err = { 0 };
@@ -224,7 +228,8 @@ static void failed_write_that_left_bytes_behind_is_written_again(void **state)
         uint32_t segment;
         uint64_t end;
         assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err));
-        memfs_set_faults(m, &(struct memfs_faults){ .fail_write_at = at, .fail_write_keep = 700, .fail_writes = 2 });
+        memfs_set_faults(m, &(struct memfs_faults){
+                                .fail_write_at = at, .fail_write_keep = 700, .fail_writes = 2 });
         for (uint32_t i = 0; i < 150; i++)
             put(&w, numbered(&b, i), WAL_PLAIN);
         wal_close(&w);
@@ -256,7 +261,8 @@ static void of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all(void
         assert_true(fs->open(fs, WAL_SEGMENT_PATH(DIR, 0), FS_WRITE, &f, &err));
         assert_true(fs->write(fs, f, in_the_new ? w.at - 1 : 100, "?", 1, &err));
         fs->close(fs, f);
-        assert_int_equal(wal_find_damage(&w, last ? WAL_LOOK_LAST : WAL_LOOK_RUNNING, &segment), in_the_new || last);
+        assert_int_equal(wal_find_damage(&w, last ? WAL_LOOK_LAST : WAL_LOOK_RUNNING, &segment),
+                         in_the_new || last);
         for (int i = 0; i < 2; i++)
             assert_true(wal_find_damage(&w, WAL_LOOK_RUNNING, &segment));
         wal_close(&w);
@@ -286,7 +292,8 @@ static void what_a_killed_process_wrote_is_durable_after_maintenance(void **stat
     bool damaged;
     uint32_t segment;
     uint64_t end;
-    assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err) && memfs_fs(m)->sync_dir(memfs_fs(m), STR("."), &err));
+    assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err) &&
+                memfs_fs(m)->sync_dir(memfs_fs(m), STR("."), &err));
     for (uint32_t i = 0; i < 20; i++)
         put(&w, numbered(&b, i), WAL_PLAIN);
     memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
@@ -375,7 +382,12 @@ static void records_decode_to_what_was_encoded(void **state)
     assert_true(r.samples[1].ref == UINT64_MAX && r.samples[1].t == INT64_MAX);
     int64_t deltas[] = { 1, -1, 5 };
     struct histogram_span spans[] = { { -3, 2 }, { 4, 1 } };
-    struct int_histogram h = { .hint = RESET_GAUGE, .schema = 3, .zero_threshold = 0.25, .zero_count = 2, .count = 9, .sum = -1.5,
+    struct int_histogram h = { .hint = RESET_GAUGE,
+                               .schema = 3,
+                               .zero_threshold = 0.25,
+                               .zero_count = 2,
+                               .count = 9,
+                               .sum = -1.5,
                                .positive = { spans, 2, deltas, 3 } };
     buf_reset(&b);
     record_samples_begin(&b, RECORD_HISTOGRAMS, 5, 100);
@@ -403,7 +415,10 @@ static void cut_records_are_corrupt_and_unknown_ones_are_skipped(void **state)
     }
     struct err err = { 0 };
     assert_true(record_decode(&r, STR("\x01"), &err)); /* no items */
-    assert_true(record_decode(&r, STR("\xc8" "abc"), &err));
+    assert_true(record_decode(&r,
+                              STR("\xc8"
+                                  "abc"),
+                              &err));
     assert_int_equal(r.type, RECORD_UNKNOWN);
     record_deinit(&r);
     buf_deinit(&b);
@@ -427,14 +442,16 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     struct buf b = { 0 };
     assert_true(wal_open(&w, fs, DIR, NULL, &err));
     for (uint64_t ref = 1; ref <= 4; ref++) {
-        struct label l[] = { { STR("__name__"), STR("x") }, { STR("i"), str_of("1234" + ref - 1, 1) } };
+        struct label l[] = { { STR("__name__"), STR("x") },
+                             { STR("i"), str_of("1234" + ref - 1, 1) } };
         buf_reset(&b);
         record_begin(&b, RECORD_SERIES);
         record_series_item(&b, ref, (struct labels){ l, 2 });
         put(&w, buf_view(&b), WAL_SNAPPY);
         buf_reset(&b);
         record_begin(&b, RECORD_METADATA);
-        record_metadata_item(&b, ref, &(struct series_metadata){ SERIES_COUNTER, STR("s"), STR("help") });
+        record_metadata_item(&b, ref,
+                             &(struct series_metadata){ SERIES_COUNTER, STR("s"), STR("help") });
         put(&w, buf_view(&b), WAL_PLAIN);
         buf_reset(&b);
         record_samples_begin(&b, RECORD_SAMPLES, ref, 0);
@@ -445,10 +462,16 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     }
     wal_close(&w);
     struct wal_times unknown = { 0 }, new_times = { 0 };
-    struct checkpoint_plan plan = { .fs = fs, .dir = DIR, .upto = 2, .mint = 6, .keep = keep_even, .log_times = &unknown,
+    struct checkpoint_plan plan = { .fs = fs,
+                                    .dir = DIR,
+                                    .upto = 2,
+                                    .mint = 6,
+                                    .keep = keep_even,
+                                    .log_times = &unknown,
                                     .checkpoint_times = &new_times };
     memfs_set_faults(m, &(struct memfs_faults){ .fail_sync_at = 1 });
-    assert_false(checkpoint_write(&plan, &err)); /* or the segments would go for one that a power cut may take */
+    assert_false(checkpoint_write(
+        &plan, &err)); /* or the segments would go for one that a power cut may take */
     assert_true(checkpoint_write(&plan, &err));
     wal_times_deinit(&new_times);
     struct wal_reader r;
@@ -508,7 +531,11 @@ static void write_wandering(struct memfs *m, struct wal_times *times)
             else
                 record_exemplar_item(&b, 1, t0, ref, &e);
         }
-        struct wal_item item = wal_pack(buf_view(&b), rng_below(&rng, 3) ? WAL_SNAPPY : n % 2 ? WAL_ZSTD : WAL_PLAIN, &packed);
+        struct wal_item item = wal_pack(buf_view(&b),
+                                        rng_below(&rng, 3) ? WAL_SNAPPY
+                                        : n % 2            ? WAL_ZSTD
+                                                           : WAL_PLAIN,
+                                        &packed);
         item.bounds = rng_below(&rng, 200) ? &bounds : NULL;
         assert_true(wal_log(&w, &item, 1, &err));
     }
@@ -542,10 +569,12 @@ static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
         k.records++;
         for (size_t i = 0; i < rec.n; i++) {
             int64_t t = rec.type == RECORD_SAMPLES ? rec.samples[i].t : rec.exemplars[i].e.t;
-            uint64_t v = rec.type == RECORD_SAMPLES ? rec.samples[i].v : f64_bits(rec.exemplars[i].e.value);
+            uint64_t v =
+                rec.type == RECORD_SAMPLES ? rec.samples[i].v : f64_bits(rec.exemplars[i].e.value);
             uint64_t ref = rec.type == RECORD_SAMPLES ? rec.samples[i].ref : rec.exemplars[i].ref;
             k.n += t >= mint;
-            k.sum += t >= mint ? (v ^ (uint64_t)t * 31 ^ ref * 1009) * UINT64_C(0x9E3779B97F4A7C15) : 0;
+            k.sum +=
+                t >= mint ? (v ^ (uint64_t)t * 31 ^ ref * 1009) * UINT64_C(0x9E3779B97F4A7C15) : 0;
         }
     }
     wal_reader_close(&r);
@@ -570,14 +599,20 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
         wal_times_deinit(&same);
         uint32_t upto = 0;
         for (size_t i = 0; i < ARRAY_LEN(mints); i++, upto++) {
-            struct checkpoint_plan plan = { .fs = memfs_fs(own), .dir = DIR, .upto = upto, .mint = mints[i], .keep = keep_even,
-                                            .log_times = by_times ? &noted : &unknown, .checkpoint_times = &last };
+            struct checkpoint_plan plan = { .fs = memfs_fs(own),
+                                            .dir = DIR,
+                                            .upto = upto,
+                                            .mint = mints[i],
+                                            .keep = keep_even,
+                                            .log_times = by_times ? &noted : &unknown,
+                                            .checkpoint_times = &last };
             plan.first = i ? upto : 0;
             assert_true(checkpoint_write(&plan, &err));
             if (!by_times)
                 wal_times_deinit(&last);
             struct kept want = { 0 };
-            for (uint32_t k = 0; k <= upto; k++) { /* the log itself, cut to one segment at a time */
+            for (uint32_t k = 0; k <= upto;
+                 k++) { /* the log itself, cut to one segment at a time */
                 struct memfs *one = memfs_new();
                 struct buf bytes = { 0 };
                 assert_true(memfs_get(m, WAL_SEGMENT_PATH(DIR, k), &bytes));

@@ -57,7 +57,8 @@ static bool put(size_t n)
     return wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, NULL }, 1, &err);
 }
 
-static void assert_place(void (*ask)(struct wal *w, uint32_t *segment, uint64_t *offset), uint32_t segment, uint64_t offset)
+static void assert_place(void (*ask)(struct wal *w, uint32_t *segment, uint64_t *offset),
+                         uint32_t segment, uint64_t offset)
 {
     uint32_t s = UINT32_MAX;
     uint64_t o = UINT64_MAX;
@@ -89,7 +90,8 @@ static void a_record_goes_to_the_next_segment_only_if_it_does_not_fit(void **sta
         start((struct wal_options){ .segment_bytes = 3 * PAGE });
         assert_true(put(cases[i].first) && put(cases[i].second));
         assert_place(wal_written, cases[i].segment, cases[i].end);
-        assert_true(w.stats.records == 2 && w.stats.bytes == memfs_bytes(disk) && w.current_segment == cases[i].segment);
+        assert_true(w.stats.records == 2 && w.stats.bytes == memfs_bytes(disk) &&
+                    w.current_segment == cases[i].segment);
     }
 }
 
@@ -182,7 +184,8 @@ static void eight_finished_segments_wait_for_their_sync_and_no_more(void **state
 
 static void a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter(void **state)
 {
-    static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", other[] = "qwertyuiopasdfghjklzxcvbnm0192837465";
+    static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+                      other[] = "qwertyuiopasdfghjklzxcvbnm0192837465";
     (void)state;
     for (enum wal_compression how = WAL_SNAPPY; how <= WAL_ZSTD; how += WAL_SNAPPY) {
         buf_reset(&bytes);
@@ -193,7 +196,8 @@ static void a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorte
         assert_ptr_equal(wal_pack(str_c(same), WAL_PLAIN, &bytes).bytes.p, same);
         assert_int_equal(bytes.n, 100);
         const struct wal_item item = wal_pack(str_c(same), how, &bytes);
-        assert_true(item.compression == how && item.bytes.p == bytes.p + 100 && item.bytes.n == bytes.n - 100 && item.bytes.n < 32);
+        assert_true(item.compression == how && item.bytes.p == bytes.p + 100 &&
+                    item.bytes.n == bytes.n - 100 && item.bytes.n < 32);
     }
 }
 
@@ -216,8 +220,10 @@ static void give_segment(uint32_t number, const char *text)
     buf_reset(&bytes);
     for (struct str rest = str_c(text); str_split(&rest, ' ', &word);) {
         const bool is_fragment = str_contains(word, STR(":")), fills = str_starts(word, STR("="));
-        const size_t n = fills ? ROOM - bytes.n % PAGE - (size_t)(word.p[1] - '0') : str_from(word, 3).n;
-        buf_unhex(&bytes, fills ? "01" : PATH("%.*s", STR_ARG(is_fragment ? str_sub(word, 0, 2) : word)).p);
+        const size_t n =
+            fills ? ROOM - bytes.n % PAGE - (size_t)(word.p[1] - '0') : str_from(word, 3).n;
+        buf_unhex(&bytes,
+                  fills ? "01" : PATH("%.*s", STR_ARG(is_fragment ? str_sub(word, 0, 2) : word)).p);
         if (!is_fragment && !fills)
             continue;
         buf_be16(&bytes, (uint16_t)n);
@@ -241,7 +247,8 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
     if (!ok)
         return err.text;
     while ((ok = wal_reader_next(&r, &record, &got, &err)) && got)
-        buf_printf(&bytes, "%.*s@%u:%d-%d ", STR_ARG(str_sub(record, 0, 3)), r.segment, (int)r.record_at, (int)r.record_end);
+        buf_printf(&bytes, "%.*s@%u:%d-%d ", STR_ARG(str_sub(record, 0, 3)), r.segment,
+                   (int)r.record_at, (int)r.record_end);
     assert_false(got);
     if (!ok)
         buf_printf(&bytes, "| %s | %u:%d", err.text, r.segment, (int)r.record_end);
@@ -284,9 +291,12 @@ static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void 
     assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| 1:8")));
     assert_true(str_ends(str_c(read_all(1, 1, 8)), STR("| 1:8")));
     assert_string_equal(read_all(1, 0, 0), "");
-    assert_string_equal(read_all(2, 2, 0), "open WAL segment: 2: open w/00000002: no such file or directory");
+    assert_string_equal(read_all(2, 2, 0),
+                        "open WAL segment: 2: open w/00000002: no such file or directory");
     give_segment(1, "01:b 01:c");
-    assert_string_equal(read_all(1, 2, 8), "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
+    assert_string_equal(
+        read_all(1, 2, 8),
+        "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
 }
 
 static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
@@ -295,15 +305,19 @@ static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
     struct str record;
     bool got;
     (void)state;
-    give_segment(0, "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d"); /* what is read ahead from b on ends behind c */
+    give_segment(
+        0,
+        "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d"); /* what is read ahead from b on ends behind c */
     assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
     while (r.offset < 8 * PAGE)
         assert_true(wal_reader_next(&r, &record, &got, &err) && got);
     struct fs_file *f;
-    assert_true(fs->open(fs, STR("w/00000000"), FS_WRITE, &f, &err) && fs->truncate(fs, f, 0, &err));
+    assert_true(fs->open(fs, STR("w/00000000"), FS_WRITE, &f, &err) &&
+                fs->truncate(fs, f, 0, &err));
     fs->close(fs, f);
     assert_false(wal_reader_next(&r, &record, &got, &err));
-    assert_string_equal(err.text, "corruption in segment w/00000000 at 262144: last record is torn");
+    assert_string_equal(err.text,
+                        "corruption in segment w/00000000 at 262144: last record is torn");
     wal_reader_close(&r);
 }
 
@@ -312,9 +326,14 @@ static void the_type_of_a_record_shows_unless_zstd_has_packed_it(void **state)
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
-        const struct wal_item item = wal_pack(STR("abbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"), ways[i], &bytes);
-        assert_int_equal(wal_reader_type(&(struct wal_reader){ .compression = item.compression }, item.bytes), ways[i] == WAL_ZSTD ? 0 : 'a');
-        assert_int_equal(wal_reader_type(&(struct wal_reader){ .compression = item.compression }, str_of("x", 0)), 0);
+        const struct wal_item item =
+            wal_pack(STR("abbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"), ways[i], &bytes);
+        assert_int_equal(
+            wal_reader_type(&(struct wal_reader){ .compression = item.compression }, item.bytes),
+            ways[i] == WAL_ZSTD ? 0 : 'a');
+        assert_int_equal(wal_reader_type(&(struct wal_reader){ .compression = item.compression },
+                                         str_of("x", 0)),
+                         0);
     }
 }
 
@@ -331,12 +350,14 @@ static void segments_are_listed_by_number_and_a_repair_lasts(void **state)
     wal_segments_deinit(&s);
     assert_true(wal_repair(fs, STR("w"), 9, PAGE, &err));
     memfs_crash(disk, NULL);
-    assert_true(memfs_bytes(disk) == PAGE && memfs_writes(disk) == 0 && !fs_exists(fs, STR("w/10")) && fs_exists(fs, STR("w/other")));
+    assert_true(memfs_bytes(disk) == PAGE && memfs_writes(disk) == 0 &&
+                !fs_exists(fs, STR("w/10")) && fs_exists(fs, STR("w/other")));
 }
 
 /* ---- times ---- */
 
-static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds wanted)
+static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t at,
+                          struct wal_bounds wanted)
 {
     const struct wal_bounds b = wal_times_get(t, segment, at);
     assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
@@ -358,12 +379,16 @@ static void times_are_known_by_stretch_until_their_segment_goes(void **state)
     for (uint32_t below = 1; below < 5; below++) {
         assert_true(wal_truncate(&w, below, &err));
         wal_times_now(&w, &copy);
-        assert_bounds(&copy, 1, MIB - 1, below > 1 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ 5, 5 });
+        assert_bounds(&copy, 1, MIB - 1,
+                      below > 1 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ 5, 5 });
         assert_bounds(&copy, 1, MIB, below > 1 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ 6, 9 });
         assert_bounds(&copy, 1, 3 * MIB, below > 1 ? WAL_BOUNDS_UNKNOWN : WAL_BOUNDS_NONE);
         assert_bounds(&copy, 1, 2 * MIB, WAL_BOUNDS_UNKNOWN);
         for (uint32_t segment = 2; segment <= 40; segment++)
-            assert_bounds(&copy, segment, 0, segment < 3 || segment < below || segment == 40 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ segment, 100 });
+            assert_bounds(&copy, segment, 0,
+                          segment < 3 || segment < below || segment == 40
+                              ? WAL_BOUNDS_UNKNOWN
+                              : (struct wal_bounds){ segment, 100 });
         wal_times_deinit(&copy);
         assert_int_equal(copy.n, 0);
     }
@@ -383,7 +408,8 @@ static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
     record_samples_begin(&bytes, RECORD_SAMPLES, 1, 0);
     record_sample_item(&bytes, 1, 0, 1, first, 0);
     record_sample_item(&bytes, 1, 0, 1, second, 0);
-    assert_true(wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, &noted }, 1, &err) && wal_cut(&w, &err));
+    assert_true(wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, &noted }, 1, &err) &&
+                wal_cut(&w, &err));
 }
 
 static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
@@ -403,7 +429,12 @@ static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         start((struct wal_options){ 0 });
         put_samples(cases[i].first, cases[i].second, cases[i].noted);
-        struct checkpoint_plan p = { .fs = fs, .dir = STR("w"), .mint = 10, .keep = keep_all, .log_times = &w.times, .checkpoint_times = &times };
+        struct checkpoint_plan p = { .fs = fs,
+                                     .dir = STR("w"),
+                                     .mint = 10,
+                                     .keep = keep_all,
+                                     .log_times = &w.times,
+                                     .checkpoint_times = &times };
         assert_true(checkpoint_write(&p, &err));
         assert_bounds(&times, 0, 0, cases[i].kept);
         p.first = p.upto = 2;
@@ -416,7 +447,12 @@ static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
 static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(void **state)
 {
     struct wal_times times = { 0 };
-    struct checkpoint_plan p = { .fs = fs, .dir = STR("w"), .upto = 1, .keep = keep_all, .log_times = &w.times, .checkpoint_times = &times };
+    struct checkpoint_plan p = { .fs = fs,
+                                 .dir = STR("w"),
+                                 .upto = 1,
+                                 .keep = keep_all,
+                                 .log_times = &w.times,
+                                 .checkpoint_times = &times };
     bool found;
     uint32_t number;
     (void)state;
@@ -426,9 +462,11 @@ static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(vo
     assert_true(checkpoint_write(&p, &err));
     p.first = 1;
     p.upto = 2;
-    assert_true(checkpoint_write(&p, &err) && fs->mkdir(fs, STR("w/checkpoint.1"), &err) && fs->mkdir(fs, STR("w/checkpoint.x"), &err));
+    assert_true(checkpoint_write(&p, &err) && fs->mkdir(fs, STR("w/checkpoint.1"), &err) &&
+                fs->mkdir(fs, STR("w/checkpoint.x"), &err));
     assert_true(checkpoint_last(fs, STR("w"), &found, &number, &err) && found && number == 2);
-    assert_true(checkpoints_remove_below(fs, STR("w"), 2, &err) && fs_exists(fs, STR("w/checkpoint.x")) && !fs_exists(fs, STR("w/checkpoint.1")));
+    assert_true(checkpoints_remove_below(fs, STR("w"), 2, &err) &&
+                fs_exists(fs, STR("w/checkpoint.x")) && !fs_exists(fs, STR("w/checkpoint.1")));
     assert_true(fs->rename(fs, STR("w/checkpoint.00000002/00000000"), STR("w/00000009"), &err));
     const char *records = read_all(9, 9, 0);
     size_t n = 0;
@@ -441,21 +479,38 @@ static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(vo
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_record_goes_to_the_next_segment_only_if_it_does_not_fit, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_log_that_nobody_needs_yet_is_written_in_pieces, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_begun_makes_the_last_one_longer, setup, teardown),
-        cmocka_unit_test_setup_teardown(eight_finished_segments_wait_for_their_sync_and_no_more, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_reader_names_the_damage_and_the_end_of_the_last_whole_record, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_is_cut_while_it_is_read_is_damaged, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_type_of_a_record_shows_unless_zstd_has_packed_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(segments_are_listed_by_number_and_a_repair_lasts, setup, teardown),
-        cmocka_unit_test_setup_teardown(times_are_known_by_stretch_until_their_segment_goes, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_checkpoint_trusts_the_noted_times_and_notes_its_own, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_record_goes_to_the_next_segment_only_if_it_does_not_fit,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_log_that_nobody_needs_yet_is_written_in_pieces, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(
+            what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(
+            a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_begun_makes_the_last_one_longer,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(eight_finished_segments_wait_for_their_sync_and_no_more,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_reader_names_the_damage_and_the_end_of_the_last_whole_record, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_is_cut_while_it_is_read_is_damaged, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_type_of_a_record_shows_unless_zstd_has_packed_it, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(segments_are_listed_by_number_and_a_repair_lasts, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(times_are_known_by_stretch_until_their_segment_goes, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_checkpoint_trusts_the_noted_times_and_notes_its_own,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

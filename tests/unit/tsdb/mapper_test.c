@@ -70,7 +70,11 @@ static uint64_t put(size_t n)
     buf_reset(&text);
     buf_be16(&text, 2);
     buf_fill(&text, 'x', n - 2);
-    return mapper_write(&m, &(struct mapped_chunk){ .series_ref = 7, .mint = 10, .maxt = 20, .encoding = 1, .out_of_order = true }, buf_view(&text));
+    return mapper_write(
+        &m,
+        &(struct mapped_chunk){
+            .series_ref = 7, .mint = 10, .maxt = 20, .encoding = 1, .out_of_order = true },
+        buf_view(&text));
 }
 
 static void assert_chunk(uint64_t ref, size_t n)
@@ -127,8 +131,8 @@ static void give_file(const char *path, const char *hex)
 
 static void note(void *arg, const struct mapped_chunk *c)
 {
-    buf_printf(arg, "%d[%d,%d] at %llx: of %u%s; ", (int)c->series_ref, (int)c->mint, (int)c->maxt, (unsigned long long)c->ref,
-               c->encoding, c->out_of_order ? ", late" : "");
+    buf_printf(arg, "%d[%d,%d] at %llx: of %u%s; ", (int)c->series_ref, (int)c->mint, (int)c->maxt,
+               (unsigned long long)c->ref, c->encoding, c->out_of_order ? ", late" : "");
 }
 
 static void a_file_is_its_header_and_chunks_with_their_checksums(void **state)
@@ -143,7 +147,8 @@ static void a_file_is_its_header_and_chunks_with_their_checksums(void **state)
     shut();
     give_file("wanted", HEADER CHUNK "#" CHUNK "#");
     buf_reset(&text);
-    assert_true(memfs_get(disk, STR("c/000001"), &text) && memfs_get(disk, STR("wanted"), &scratch));
+    assert_true(memfs_get(disk, STR("c/000001"), &text) &&
+                memfs_get(disk, STR("wanted"), &scratch));
     assert_true(str_eq(buf_view(&text), buf_view(&scratch)));
 }
 
@@ -153,7 +158,8 @@ static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
         { HEADER, "", "" },
         { HEADER "00", "", "" },
         { HEADER PLACE "01 04 01027878 #", "7[10,20] at 200000008: of 1; ", "" },
-        { HEADER PLACE "82 04 00027878 #" PLACE "03 04 00017878 # 0000", "7[10,20] at 200000008: of 2, late; 7[10,20] at 20000002a: of 3; ", "" },
+        { HEADER PLACE "82 04 00027878 #" PLACE "03 04 00017878 # 0000",
+          "7[10,20] at 200000008: of 2, late; 7[10,20] at 20000002a: of 3; ", "" },
         { HEADER PLACE "01 02 0002 #" ZEROS ZEROS, "7[10,20] at 200000008: of 1; ", "" },
         { HEADER "01", "", "head chunk file has some unread data" },
         { HEADER CHUNK "#", "", "head chunk file has some unread data" },
@@ -176,7 +182,11 @@ static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
         assert_string_equal(buf_view(&text).p, cases[i][1]);
         assert_int_equal(bad, *cases[i][2] ? 2 : 0);
         if (bad)
-            assert_string_equal(err.text, PATH("iterate on on-disk chunks: corruption in head chunk file c/000002: %s", cases[i][2]).p);
+            assert_string_equal(
+                err.text,
+                PATH("iterate on on-disk chunks: corruption in head chunk file c/000002: %s",
+                     cases[i][2])
+                    .p);
     }
     give_file("c/000002", HEADER PLACE "01 04 00027878 00000001");
     assert_true(start(false));
@@ -189,12 +199,17 @@ static void a_start_removes_what_was_only_begun_and_refuses_what_is_torn(void **
     static const struct {
         const char *name, *hex, *files, *error, *read_only_error;
     } cases[] = {
-        { "c/000010", "0130bc", "9:8", "", "c/000010: invalid head chunk file header: invalid size" },
+        { "c/000010", "0130bc", "9:8", "",
+          "c/000010: invalid head chunk file header: invalid size" },
         { "c/000010", "00000000 01 000000", "9:8", "", "c/000010: invalid magic number 0" },
-        { "c/000010", "0130bc91", "000010:4 9:8", "c/000010: invalid head chunk file header: invalid size", NULL },
-        { "c/000008", "0130bc91 01 0000", "000008:7 9:8", "c/000008: invalid head chunk file header: invalid size", NULL },
+        { "c/000010", "0130bc91", "000010:4 9:8",
+          "c/000010: invalid head chunk file header: invalid size", NULL },
+        { "c/000008", "0130bc91 01 0000", "000008:7 9:8",
+          "c/000008: invalid head chunk file header: invalid size", NULL },
         { "c/000010", HEADER, "000010:8 9:8", "", NULL },
-        { "c/000011", HEADER, "000011:8 9:8", "found unsequential head chunk files c/000009 (index: 9) and c/000011 (index: 11)", NULL },
+        { "c/000011", HEADER, "000011:8 9:8",
+          "found unsequential head chunk files c/000009 (index: 9) and c/000011 (index: 11)",
+          NULL },
         { "c/000010.tmp", HEADER, "9:8", "", NULL },
         { "c/x.tmp", "00", "9:8 x.tmp:1", "", NULL },
         { "c/000010.old", "00", "000010.old:1 9:8", "", NULL },
@@ -207,7 +222,8 @@ static void a_start_removes_what_was_only_begun_and_refuses_what_is_torn(void **
         give_file("c/9", HEADER);
         give_file(cases[i].name, cases[i].hex);
         const uint64_t ops = memfs_ops(disk);
-        assert_string_equal(start(true) ? "" : err.text, cases[i].read_only_error ? cases[i].read_only_error : cases[i].error);
+        assert_string_equal(start(true) ? "" : err.text,
+                            cases[i].read_only_error ? cases[i].read_only_error : cases[i].error);
         assert_int_equal(memfs_ops(disk), ops);
         assert_string_equal(start(false) ? "" : err.text, cases[i].error);
         assert_files(cases[i].files);
@@ -229,9 +245,12 @@ static void a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mappin
         assert_int_equal(m.files[0]->map.p != NULL, stage == 2);
         assert_unreadable(at(1, 7), "head chunk file index 1 does not exist on disk");
         assert_unreadable(at(3, 8), "head chunk file index 3 does not exist on disk");
-        assert_unreadable(end, stage < 2 ? "head chunk reference past the end of file 1" : "head chunk at 8178 of file 1 is damaged");
-        assert_unreadable(end - 25, stage < 2 ? "head chunk ends inside its header" : "head chunk at 8153 of file 1 is damaged");
-        assert_unreadable(at(1, 9), stage < 2 ? "head chunk: checksum mismatch" : "head chunk at 9 of file 1 is damaged");
+        assert_unreadable(end, stage < 2 ? "head chunk reference past the end of file 1"
+                                         : "head chunk at 8178 of file 1 is damaged");
+        assert_unreadable(end - 25, stage < 2 ? "head chunk ends inside its header"
+                                              : "head chunk at 8153 of file 1 is damaged");
+        assert_unreadable(at(1, 9), stage < 2 ? "head chunk: checksum mismatch"
+                                              : "head chunk at 9 of file 1 is damaged");
         assert_true(stage == 0 ? mapper_flush(&m, &err) : start(false));
         assert_int_equal(mapper_pending_bytes(&m), 0);
     }
@@ -280,7 +299,8 @@ static void a_file_is_synced_before_the_next_is_begun(void **state)
     assert_int_equal(put(3), at(4, 8));
 }
 
-static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails(void **state)
+static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails(
+    void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -303,7 +323,8 @@ static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk
 
 static void a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait(void **state)
 {
-    static const struct memfs_faults faults[] = { { .fail_write_at = 1, .fail_writes = 2 }, { .fail_sync_at = 1 } };
+    static const struct memfs_faults faults[] = { { .fail_write_at = 1, .fail_writes = 2 },
+                                                  { .fail_sync_at = 1 } };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         assert_true(start(false) && mapper_remove_from(&m, 0, &err));
@@ -321,7 +342,9 @@ static void a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait(void 
 
 static void where_the_next_file_cannot_be_begun_the_open_one_goes_on(void **state)
 {
-    static const struct memfs_faults faults[] = { { .fail_sync_at = 1 }, { .fail_sync_at = 2 }, { .fail_write_at = 2 }, { .fail_write_at = 1 } };
+    static const struct memfs_faults faults[] = {
+        { .fail_sync_at = 1 }, { .fail_sync_at = 2 }, { .fail_write_at = 2 }, { .fail_write_at = 1 }
+    };
     (void)state;
     assert_true(start(false));
     put(3);
@@ -335,7 +358,8 @@ static void where_the_next_file_cannot_be_begun_the_open_one_goes_on(void **stat
     assert_files("000001:173 000002:8");
 }
 
-static void dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile(void **state)
+static void dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile(
+    void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -402,18 +426,31 @@ static void a_file_that_was_removed_or_cut_is_marked_once_as_damaged(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_file_is_its_header_and_chunks_with_their_checksums, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_walk_ends_at_zeros_and_names_what_is_damaged, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_start_removes_what_was_only_begun_and_refuses_what_is_torn, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_chunk_that_claims_more_than_its_file_has_is_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_is_its_header_and_chunks_with_their_checksums, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_walk_ends_at_zeros_and_names_what_is_damaged, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(
+            a_start_removes_what_was_only_begun_and_refuses_what_is_torn, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_chunk_that_claims_more_than_its_file_has_is_refused,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_is_synced_before_the_next_is_begun, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait, setup, teardown),
-        cmocka_unit_test_setup_teardown(where_the_next_file_cannot_be_begun_the_open_one_goes_on, setup, teardown),
-        cmocka_unit_test_setup_teardown(dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile, setup, teardown),
-        cmocka_unit_test_setup_teardown(files_are_removed_from_the_last_on_and_never_by_who_only_reads, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_was_removed_or_cut_is_marked_once_as_damaged, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails,
+            setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait, setup, teardown),
+        cmocka_unit_test_setup_teardown(where_the_next_file_cannot_be_begun_the_open_one_goes_on,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile,
+            setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            files_are_removed_from_the_last_on_and_never_by_who_only_reads, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_was_removed_or_cut_is_marked_once_as_damaged,
+                                        setup, teardown),
     };
     log_set_fd(-1);
     return cmocka_run_group_tests(tests, NULL, NULL);

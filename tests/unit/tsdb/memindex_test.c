@@ -65,7 +65,8 @@ static void check_table(void)
     size_t live = 0;
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         size_t cursor = 0, found = 0;
-        for (uint32_t at; (at = memindex_candidate(&ix, series[slot].hash, &cursor)) != 0; found += at == slot + 1)
+        for (uint32_t at; (at = memindex_candidate(&ix, series[slot].hash, &cursor)) != 0;
+             found += at == slot + 1)
             assert_true(series[at - 1].live && series[at - 1].hash == series[slot].hash);
         assert_int_equal(found, series[slot].live);
         assert_true(!series[slot].live || memindex_slot(&ix, series[slot].id) == slot + 1);
@@ -129,7 +130,7 @@ static void a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_em
     static const uint32_t shrunk[][2] = { { 28, 112 }, { 27, 33 }, { 3, 33 }, { 2, 0 }, { 1, 0 } };
     uint32_t n = 0;
     (void)state;
-    for (size_t k = 0; n < 100; k += n > grown[k]) {
+    for (size_t k = 0; n<100; k += n> grown[k]) {
         add_pair(n, n, "a", "b");
         n++;
         assert_int_equal(ix.all.capacity, n <= 2 ? 0 : grown[k + (n > grown[k])]);
@@ -159,7 +160,10 @@ static void assert_values(const char *name, const char *wanted)
 
 static void values_and_names_go_with_their_last_series_sorted_or_not(void **state)
 {
-    static const char *const pairs[][2] = { { "n", "d" }, { "n", "b" }, { "n", "f" }, { "x", "d" }, { "y", "d" }, { "n", "e" }, { "n", "a" }, { "n", "c" } };
+    static const char *const pairs[][2] = {
+        { "n", "d" }, { "n", "b" }, { "n", "f" }, { "x", "d" },
+        { "y", "d" }, { "n", "e" }, { "n", "a" }, { "n", "c" }
+    };
     static const uint32_t gone[] = { 1, 3, 4, 6 };
     (void)state;
     for (uint32_t i = 0; i < ARRAY_LEN(pairs); i++) {
@@ -175,7 +179,9 @@ static void values_and_names_go_with_their_last_series_sorted_or_not(void **stat
     assert_values("n", "cdef");
     assert_values("x", "");
     assert_values("unknown", "");
-    assert_true(!memindex_entry(&ix, STR("n"), STR("b")) && !memindex_entry(&ix, STR("n"), STR("z")) && !memindex_entry(&ix, STR("z"), STR("d")));
+    assert_true(!memindex_entry(&ix, STR("n"), STR("b")) &&
+                !memindex_entry(&ix, STR("n"), STR("z")) &&
+                !memindex_entry(&ix, STR("z"), STR("d")));
     for (size_t i = 0; i < ARRAY_LEN(gone); i++)
         memindex_release_symbols(&ix, series[gone[i]].pairs, 1);
     assert_int_equal(symtab_count(ix.symbols), symbols - 4);
@@ -186,11 +192,13 @@ static void the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_t
     struct label v[LABELS];
     (void)state;
     for (size_t i = 0; i < LABELS; i++)
-        v[i] = (struct label){ str_of("abcdefghijklmnopqrstuvwxyz0123456789" + i, 1), STR("value") };
+        v[i] =
+            (struct label){ str_of("abcdefghijklmnopqrstuvwxyz0123456789" + i, 1), STR("value") };
     for (uint32_t slot = 0; slot < 2; slot++)
         add(slot, slot, (struct labels){ v, LABELS });
     for (size_t i = 0; i < RECENT_PAIRS; i++)
-        assert_true(ix.recent[i].known && ix.recent[i].entry == memindex_entry(&ix, v[i].name, v[i].value));
+        assert_true(ix.recent[i].known &&
+                    ix.recent[i].entry == memindex_entry(&ix, v[i].name, v[i].value));
     drop(0);
     drop(1);
     memindex_sweep(&ix);
@@ -226,8 +234,11 @@ static void a_prefix_selects_a_range_of_the_values(void **state)
         const char *name, *prefix;
         value_wanted *wanted;
         const char *ids;
-    } cases[] = { { "n", "b", NULL, "314" }, { "n", "b", is_long, "14" }, { "n", "a", NULL, "2" },     { "n", "c", NULL, "05" }, { "n", "d", NULL, "" },
-                  { "n", "", NULL, "012345" }, { "n", "", is_long, "145" }, { "b", "", NULL, "" },     { "z", "", NULL, "" },    { "z", "b", NULL, "" } };
+    } cases[] = { { "n", "b", NULL, "314" },   { "n", "b", is_long, "14" },
+                  { "n", "a", NULL, "2" },     { "n", "c", NULL, "05" },
+                  { "n", "d", NULL, "" },      { "n", "", NULL, "012345" },
+                  { "n", "", is_long, "145" }, { "b", "", NULL, "" },
+                  { "z", "", NULL, "" },       { "z", "b", NULL, "" } };
     struct arena a;
     struct err err = { 0 };
     (void)state;
@@ -237,7 +248,8 @@ static void a_prefix_selects_a_range_of_the_values(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct value_list l = { .arena = &a };
         char ids[8] = "";
-        assert_true(ix.source.ops->values(&ix.source, str_c(cases[i].name), str_c(cases[i].prefix), cases[i].wanted, NULL, &l, &err));
+        assert_true(ix.source.ops->values(&ix.source, str_c(cases[i].name), str_c(cases[i].prefix),
+                                          cases[i].wanted, NULL, &l, &err));
         for (size_t k = 0; k < l.n && postings_next(l.v[k]); k++)
             ids[k] = (char)('0' + l.v[k]->at);
         assert_string_equal(ids, cases[i].ids);
@@ -247,23 +259,39 @@ static void a_prefix_selects_a_range_of_the_values(void **state)
 
 static void each_name_and_value_counts_for_the_hash(void **state)
 {
-    const struct label v[] = { { STR("a"), STR("b") }, { STR("a"), STR("c") }, { STR("c"), STR("b") }, { STR("a"), STR("b") }, { STR("a"), STR("b") } };
+    const struct label v[] = { { STR("a"), STR("b") },
+                               { STR("a"), STR("c") },
+                               { STR("c"), STR("b") },
+                               { STR("a"), STR("b") },
+                               { STR("a"), STR("b") } };
     (void)state;
-    assert_int_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 4, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 1, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 2, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 2 }), labels_hash32((struct labels){ v + 3, 2 }));
+    assert_int_equal(labels_hash32((struct labels){ v, 1 }),
+                     labels_hash32((struct labels){ v + 4, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }),
+                         labels_hash32((struct labels){ v + 1, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }),
+                         labels_hash32((struct labels){ v + 2, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 2 }),
+                         labels_hash32((struct labels){ v + 3, 2 }));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_hash_leads_to_its_series_whatever_collided_with_them, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_table_doubles_when_three_quarters_are_used, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty, setup, teardown),
-        cmocka_unit_test_setup_teardown(values_and_names_go_with_their_last_series_sorted_or_not, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_hash_leads_to_its_series_whatever_collided_with_them,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(the_table_doubles_when_three_quarters_are_used, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(
+            a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(values_and_names_go_with_their_last_series_sorted_or_not,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there, setup,
+            teardown),
         cmocka_unit_test_setup_teardown(a_prefix_selects_a_range_of_the_values, setup, teardown),
         cmocka_unit_test_setup_teardown(each_name_and_value_counts_for_the_hash, setup, teardown),
     };

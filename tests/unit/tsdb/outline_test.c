@@ -18,7 +18,9 @@
 
 static void it_is_the_newest_time_and_differences_under_a_checksum(void **state)
 {
-    static const struct outline_series series[] = { { 0xaa, 5, 10, 30 }, { 0xbb, 3, 8, 31 }, { 0xcc, 4, 9, 9 } };
+    static const struct outline_series series[] = { { 0xaa, 5, 10, 30 },
+                                                    { 0xbb, 3, 8, 31 },
+                                                    { 0xcc, 4, 9, 9 } };
     struct outline o = { 0 };
     struct buf got = { 0 }, wanted = { 0 };
     struct err err = { 0 };
@@ -30,7 +32,8 @@ static void it_is_the_newest_time_and_differences_under_a_checksum(void **state)
     buf_erase_front(&got, strlen("before"));
     outline_deinit(&o);
     buf_c(&wanted, "tocsinO1");
-    buf_unhex(&wanted, "000000000000001f  00000000000000aa 0a 14 3c  00000000000000bb 03 03 02  00000000000000cc 02 02 2b");
+    buf_unhex(&wanted, "000000000000001f  00000000000000aa 0a 14 3c  00000000000000bb 03 03 02  "
+                       "00000000000000cc 02 02 2b");
     buf_be32(&wanted, crc32c(0, wanted.p, wanted.n));
     assert_true(str_eq(buf_view(&got), buf_view(&wanted)));
     assert_int_equal(outline_newest((const uint8_t *)got.p), 31);
@@ -40,10 +43,12 @@ static void it_is_the_newest_time_and_differences_under_a_checksum(void **state)
     for (size_t i = 0; i < got.n; i++) {
         o.n = 1;
         assert_false(outline_decode(str_of(got.p, i), &o, &err));
-        assert_string_equal(err.text, i < 20 ? "not the outline of a segment" : "the outline of a segment is damaged");
+        assert_string_equal(err.text, i < 20 ? "not the outline of a segment"
+                                             : "the outline of a segment is damaged");
         got.p[i] ^= 1;
         assert_false(outline_decode(buf_view(&got), &o, &err));
-        assert_string_equal(err.text, i < 8 ? "not the outline of a segment" : "the outline of a segment is damaged");
+        assert_string_equal(err.text, i < 8 ? "not the outline of a segment"
+                                            : "the outline of a segment is damaged");
         assert_true(err.code == ERR_CORRUPT && o.n == 0);
         got.p[i] ^= 1;
     }
@@ -56,7 +61,8 @@ static void it_is_the_newest_time_and_differences_under_a_checksum(void **state)
 
 static struct labels series_of(unsigned i)
 {
-    static struct label v[] = { { STR_INIT("__name__"), STR_INIT("m") }, { STR_INIT("i"), STR_INIT("") } };
+    static struct label v[] = { { STR_INIT("__name__"), STR_INIT("m") },
+                                { STR_INIT("i"), STR_INIT("") } };
     v[1].value = str_of("0123456789" + i, 1);
     return (struct labels){ v, 2 };
 }
@@ -75,11 +81,13 @@ static void give(struct storage *st, unsigned series, int64_t t, int64_t n, int6
 
 static void note(struct outline *o, unsigned series, uint64_t ref, int64_t first, int64_t last)
 {
-    outline_add(o, (struct outline_series){ labels_fingerprint(series_of(series)), ref, first, last });
+    outline_add(o,
+                (struct outline_series){ labels_fingerprint(series_of(series)), ref, first, last });
 }
 
 /* Of each batch that has something: window.number, reference, first time + samples. */
-static void assert_batches(struct storage *st, struct outline *o, const struct tail_place *from, size_t limit, const char *wanted)
+static void assert_batches(struct storage *st, struct outline *o, const struct tail_place *from,
+                           size_t limit, const char *wanted)
 {
     struct outline_reader *r = outline_reader_new(st, o, 7, from);
     struct buf text = { 0 };
@@ -88,10 +96,13 @@ static void assert_batches(struct storage *st, struct outline *o, const struct t
     assert_true(o->n == 0 && !o->v);
     for (bool got = true; got && limit > 0; limit -= b.series_count) {
         assert_true(outline_reader_next(r, &b, &got, &err));
-        assert_true(b.segment == 7 && b.at.segment == 7 && b.next.offset - b.at.offset == (from && b.series_count));
+        assert_true(b.segment == 7 && b.at.segment == 7 &&
+                    b.next.offset - b.at.offset == (from && b.series_count));
         if (b.series_count)
-            buf_printf(&text, "%s%u.%u %d@%lld+%zu", text.n ? ", " : "", (uint32_t)((b.at.offset & ~IN_OUTLINE) >> 32), (uint32_t)b.at.offset,
-                       (int)b.series->ref, b.samples_count ? (long long)b.samples->t : 0, b.samples_count);
+            buf_printf(&text, "%s%u.%u %d@%lld+%zu", text.n ? ", " : "",
+                       (uint32_t)((b.at.offset & ~IN_OUTLINE) >> 32), (uint32_t)b.at.offset,
+                       (int)b.series->ref, b.samples_count ? (long long)b.samples->t : 0,
+                       b.samples_count);
     }
     assert_string_equal(buf_view(&text).p, wanted);
     outline_reader_free(r);
@@ -104,8 +115,10 @@ static void a_series_is_read_between_its_times_under_each_of_its_references(void
         struct tail_place from;
         const char *batches;
     } cases[] = {
-        { { 7, 100 }, "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
-        { { 6, IN_OUTLINE | 1 }, "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
+        { { 7, 100 },
+          "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
+        { { 6, IN_OUTLINE | 1 },
+          "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
         { { 7, IN_OUTLINE | UINT64_C(1) << 32 | 1 }, "1.1 12@1200000+1, 2.0 12@1500000+1" },
         { { 0, 0 }, "0.0 11@0+0, 0.0 12@0+0, 0.0 13@0+0" },
     };
@@ -120,7 +133,8 @@ static void a_series_is_read_between_its_times_under_each_of_its_references(void
         note(&o, 3, 13, 600000, 600000);
         note(&o, 1, 11, 300000, 900000);
         note(&o, 9, 14, 600000, 600000);
-        assert_batches(st, &o, cases[i].from.segment ? &cases[i].from : NULL, SIZE_MAX, cases[i].batches);
+        assert_batches(st, &o, cases[i].from.segment ? &cases[i].from : NULL, SIZE_MAX,
+                       cases[i].batches);
     }
     memory_storage_free(st);
 }

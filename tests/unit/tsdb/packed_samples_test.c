@@ -1,9 +1,9 @@
 /* The library is the judge: of what a block stands for, and of how short it could be. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "tsdb/wal/packed_samples_int.h"
@@ -19,7 +19,8 @@ static size_t check(size_t n)
     struct err err = { 0 };
     record_samples_begin(&plain, RECORD_SAMPLES, samples[0].ref, samples[0].t);
     for (size_t i = 0; i < n; i++)
-        record_sample_item(&plain, samples[0].ref, samples[0].t, samples[i].ref, samples[i].t, samples[i].v);
+        record_sample_item(&plain, samples[0].ref, samples[0].t, samples[i].ref, samples[i].t,
+                           samples[i].v);
     packed_samples_write(&packed, samples, n);
     assert_true(snappy_decode(buf_view(&packed), plain.n, &back, &err));
     assert_true(str_eq(buf_view(&back), buf_view(&plain)));
@@ -69,8 +70,14 @@ static void a_scrape_is_about_as_short_as_the_library_makes_it(void **state)
     rng_seed(&r, 2);
     for (size_t i = 0; i < 5000; i++) {
         const uint64_t x = rng_u64(&r);
-        const double kinds[] = { 0, (double)(x % 2), (double)(x % 1000), (double)(x >> 30), (double)(x >> 40) / 100, x % 4 ? 0 : 1500 };
-        samples[i] = (struct record_sample){ 7000 + i, 1767225600000, f64_bits(kinds[i / 13 % ARRAY_LEN(kinds)]) };
+        const double kinds[] = { 0,
+                                 (double)(x % 2),
+                                 (double)(x % 1000),
+                                 (double)(x >> 30),
+                                 (double)(x >> 40) / 100,
+                                 x % 4 ? 0 : 1500 };
+        samples[i] = (struct record_sample){ 7000 + i, 1767225600000,
+                                             f64_bits(kinds[i / 13 % ARRAY_LEN(kinds)]) };
     }
     assert_in_range(check(5000), 50, 110);
 }
@@ -92,7 +99,10 @@ static void a_repeat_is_a_copy_from_four_bytes_on(void **state)
         { 2, 64, { 0x1111111111111111, 0x1111111122222222 }, 39 },
         { 2, 64, { 0x1111111111111111, 0x1111112222222222 }, 40 },
         { 3, 1, { 0x1111111111111111, 0x2222222222222222, 0x1111111111111111 }, 42 },
-        { 60, 1, { 0x1111111111111111, 0x2222222222222222, 0x3333333333333333, 0x4444444444444444 }, 284 },
+        { 60,
+          1,
+          { 0x1111111111111111, 0x2222222222222222, 0x3333333333333333, 0x4444444444444444 },
+          284 },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -13,7 +13,8 @@
 
 static void a_block_is_of_the_smallest_class_that_holds_it(void **state)
 {
-    static const size_t classes[] = { 16, 32, 48, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
+    static const size_t classes[] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224, 256,
+                                      320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
     struct pool p;
     size_t got;
     (void)state;
@@ -40,7 +41,12 @@ static void a_block_is_of_the_smallest_class_that_holds_it(void **state)
 
 static void slabs_are_used_to_their_end_and_come_from_huge_pages_after_4_mib(void **state)
 {
-    enum { PER_SLAB = SLAB_BYTES / 1024, SMALL = 64 * PER_SLAB, PER_HUGE = MEM_HUGE_BYTES / 1024, ALL = SMALL + PER_HUGE + 1 };
+    enum {
+        PER_SLAB = SLAB_BYTES / 1024,
+        SMALL = 64 * PER_SLAB,
+        PER_HUGE = MEM_HUGE_BYTES / 1024,
+        ALL = SMALL + PER_HUGE + 1
+    };
     static size_t *blocks[ALL];
     struct pool p;
     size_t got;
@@ -66,13 +72,15 @@ static void pieces_grow_by_any_step_and_all_come_back(void **state)
     pool_init(&p);
     for (size_t step = 2; step < 300; step++) {
         struct piece *newest = NULL;
-        for (size_t had = 0, at = 0; at + step <= sizeof bytes; had = at + step, at = had - step % 2) {
+        for (size_t had = 0, at = 0; at + step <= sizeof bytes;
+             had = at + step, at = had - step % 2) {
             for (size_t i = 0; i < step; i++)
                 bytes[at + i] = (uint8_t)(at + i * 7 + step);
             pieces_write(&p, &newest, had, at, bytes + at, step);
             memset(copy, 0xa5, sizeof copy);
             pieces_copy(newest, at + step, copy);
-            assert_true(memcmp(copy, bytes, at + step) == 0 && (at + step == sizeof copy || copy[at + step] == 0xa5));
+            assert_true(memcmp(copy, bytes, at + step) == 0 &&
+                        (at + step == sizeof copy || copy[at + step] == 0xa5));
         }
         pieces_free(&p, &newest);
         assert_null(newest);

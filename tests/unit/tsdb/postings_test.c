@@ -1,9 +1,9 @@
 /* tsdb/index: postings combined, and matchers against a table that is searched line by line. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/rng.h"
@@ -38,7 +38,8 @@ static struct postings *make(struct arena *a, const struct set *s, bool big_endi
 
 static void random_set(struct rng *r, struct set *s)
 {
-    uint64_t of = 1 + rng_below(r, 200), from = rng_below(r, NUMBERS), to = from + rng_below(r, NUMBERS);
+    uint64_t of = 1 + rng_below(r, 200), from = rng_below(r, NUMBERS),
+             to = from + rng_below(r, NUMBERS);
     for (uint32_t i = 0; i < NUMBERS; i++)
         s->has[i] = i >= from && i < to && rng_below(r, of) == 0;
 }
@@ -77,8 +78,9 @@ static void combinations_equal_their_definitions(void **state)
         for (size_t k = 0; k < NUMBERS; k++) {
             want.has[k] = kind == 0 || (kind == 2 && sets[0].has[k]);
             for (size_t i = kind == 2; i < n; i++)
-                want.has[k] = kind == 0 ? want.has[k] && sets[i].has[k] : kind == 1 ? want.has[k] || sets[i].has[k]
-                                                                                   : want.has[k] && !sets[i].has[k];
+                want.has[k] = kind == 0   ? want.has[k] && sets[i].has[k]
+                              : kind == 1 ? want.has[k] || sets[i].has[k]
+                                          : want.has[k] && !sets[i].has[k];
         }
         if (kind == 0) {
             p = postings_and(&a, v, n);
@@ -131,7 +133,8 @@ static void seeking_finds_the_next_and_never_goes_back(void **state)
 
 static const char *const names[] = { "a", "b", "c" };
 static const char *const values[] = { "", "x", "y", "xy", "yx", "x\ny" };
-static const char *const texts[] = { "", "x", "x|y", ".*", ".+", "x.*", "|x", "[xy]", "(x|xy)", "y.+", "x*", ".*y", "z" };
+static const char *const texts[] = { "",     "x",      "x|y", ".*", ".+",  "x.*", "|x",
+                                     "[xy]", "(x|xy)", "y.+", "x*", ".*y", "z" };
 
 struct table {
     struct memindex ix;
@@ -147,7 +150,8 @@ static void table_init(struct table *t, struct rng *r)
         size_t n = 0;
         t->labels[i][n++] = (struct label){ STR("__name__"), STR("m") };
         for (size_t k = 0; k < 3; k++)
-            t->labels[i][n++] = (struct label){ str_c(names[k]), str_c(values[rng_below(r, ARRAY_LEN(values))]) };
+            t->labels[i][n++] =
+                (struct label){ str_c(names[k]), str_c(values[rng_below(r, ARRAY_LEN(values))]) };
         t->sets[i] = labels_normalize(t->labels[i], n);
         memindex_intern(&t->ix, t->sets[i], t->pairs[i]);
         memindex_add(&t->ix, i, labels_hash32(t->sets[i]), t->pairs[i], t->sets[i].n);
@@ -164,12 +168,14 @@ static void random_matchers(struct rng *r, struct matcher *v, size_t n)
     struct err err = { 0 };
     for (size_t i = 0; i < n; i++) {
         enum match_op op = (enum match_op)rng_below(r, 4);
-        struct str text = op == MATCH_RE || op == MATCH_NRE ? str_c(texts[rng_below(r, ARRAY_LEN(texts))])
-                                                            : str_c(values[rng_below(r, ARRAY_LEN(values))]);
+        struct str text = op == MATCH_RE || op == MATCH_NRE
+                              ? str_c(texts[rng_below(r, ARRAY_LEN(texts))])
+                              : str_c(values[rng_below(r, ARRAY_LEN(values))]);
         v[i] = (struct matcher){ .op = op, .name = str_c(names[rng_below(r, 3)]), .value = text };
         if (op != MATCH_RE && op != MATCH_NRE)
             continue;
-        v[i].re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL, &err); /* as the query language compiles them */
+        v[i].re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL,
+                                &err); /* as the query language compiles them */
         assert_non_null(v[i].re);
     }
 }
@@ -267,7 +273,8 @@ static void values_stay_sorted_while_they_grow(void **state)
             size_t n;
             struct index_entry **v = memindex_values(&ix, STR("v"), &n);
             for (size_t k = 1; k < n; k++)
-                assert_true(str_cmp(memindex_text(&ix, v[k - 1]->value), memindex_text(&ix, v[k]->value)) < 0);
+                assert_true(str_cmp(memindex_text(&ix, v[k - 1]->value),
+                                    memindex_text(&ix, v[k]->value)) < 0);
             memindex_values_done(&ix);
         }
     }

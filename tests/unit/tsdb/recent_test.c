@@ -1,10 +1,10 @@
 /* The last minutes of series that are read again and again, and newest samples, are answered from what the head remembers: that must
  * be what any other read gives, whatever happens to the series in between. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "lib/memfs.h"
@@ -16,7 +16,14 @@
 #define BLOCK (20 * 60000)
 #define STEP  5000
 
-enum { SERIES = 12, STEPS = 1500, LATE = 1, HISTOGRAMS = 2, GAPS = 3, DELETED = 4 }; /* the latter: what happens to that series */
+enum {
+    SERIES = 12,
+    STEPS = 1500,
+    LATE = 1,
+    HISTOGRAMS = 2,
+    GAPS = 3,
+    DELETED = 4
+}; /* the latter: what happens to that series */
 
 static void must(bool ok, const struct err *err)
 {
@@ -32,7 +39,8 @@ static void write_batch(struct tsdb *db, struct rng *r, int64_t t, int64_t n)
     for (int i = 0; i < SERIES; i++) {
         char text[8];
         int len = snprintf(text, sizeof text, "%d", i);
-        struct label v[2] = { { STR("__name__"), STR("m") }, { STR("i"), str_of(text, (size_t)len) } };
+        struct label v[2] = { { STR("__name__"), STR("m") },
+                              { STR("i"), str_of(text, (size_t)len) } };
         struct labels ls = { v, 2 };
         series_ref ref = 0;
         const struct int_histogram h = { .sum = (double)n };
@@ -52,7 +60,9 @@ static void delete_some(struct tsdb *db, int64_t from, int64_t to)
 {
     struct matcher m;
     struct err err = { 0 };
-    must(matcher_init(&m, MATCH_EQ, STR("i"), STR("4"), &err) && storage_delete(tsdb_storage(db), &(struct matchers){ &m, 1 }, 1, from, to, &err), &err);
+    must(matcher_init(&m, MATCH_EQ, STR("i"), STR("4"), &err) &&
+             storage_delete(tsdb_storage(db), &(struct matchers){ &m, 1 }, 1, from, to, &err),
+         &err);
     matcher_deinit(&m);
 }
 
@@ -71,7 +81,8 @@ static void open_reading(struct tsdb *db, struct reading *r, int64_t mint, int64
     must(storage_querier(tsdb_storage(db), &r->arena, mint, maxt, &r->q, &err), &err);
 }
 
-static struct series_set *select_all(struct reading *r, const struct matchers *ms, const struct select_hints *hints)
+static struct series_set *select_all(struct reading *r, const struct matchers *ms,
+                                     const struct select_hints *hints)
 {
     struct err err = { 0 };
     struct series_set *set;
@@ -79,7 +90,8 @@ static struct series_set *select_all(struct reading *r, const struct matchers *m
     return set;
 }
 
-static bool next_with_samples(struct series_set *set, const struct reading *r, struct series **s, struct columns *c)
+static bool next_with_samples(struct series_set *set, const struct reading *r, struct series **s,
+                              struct columns *c)
 {
     struct err err = { 0 };
     do {
@@ -115,7 +127,9 @@ static void check_and_close(struct reading *r)
     const struct matchers ms = { &m, 1 };
     struct columns plain = { 0 }, again = { 0 }, newest = { 0 };
     struct series *s, *k, *l;
-    struct series_set *as_ever = select_all(r, &ms, NULL), *repeating = select_all(r, &ms, &(struct select_hints){ .range_ms = r->maxt - r->mint });
+    struct series_set *as_ever = select_all(r, &ms, NULL),
+                      *repeating = select_all(
+                          r, &ms, &(struct select_hints){ .range_ms = r->maxt - r->mint });
     struct series_set *last = select_all(r, &ms, &(struct select_hints){ .newest = true });
     while (next_with_samples(as_ever, r, &s, &plain)) {
         assert_true(next_with_samples(repeating, r, &k, &again));
@@ -148,7 +162,11 @@ static void hinted_reads_give_what_others_give(void **state)
     struct err err = { 0 };
     struct rng r;
     struct reading early;
-    const struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = BLOCK, .out_of_order_ms = BLOCK / 2, .seed = 7 };
+    const struct tsdb_options o = { .fs = memfs_fs(m),
+                                    .dir = STR("d"),
+                                    .block_ms = BLOCK,
+                                    .out_of_order_ms = BLOCK / 2,
+                                    .seed = 7 };
     must(tsdb_open(&o, NOW, &db, &err), &err);
     rng_seed(&r, 3);
     for (int64_t n = 0, t = NOW; n < STEPS; n++, t += STEP) {

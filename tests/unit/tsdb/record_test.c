@@ -11,13 +11,13 @@
 #include "tsdb/wal/record_int.h"
 #include "unit/tsdb/hex.h"
 
-#define ZERO   " 0000000000000000 "
-#define HALF   " 3fe0000000000000 "
-#define ONE    " 3ff0000000000000 "
-#define TWO    " 4000000000000000 "
-#define THREE  " 4008000000000000 "
-#define EIGHT  " 4020000000000000 "
-#define FIRST  " 0000000000000005 0000000000000064 " /* reference 5, time 100 */
+#define ZERO  " 0000000000000000 "
+#define HALF  " 3fe0000000000000 "
+#define ONE   " 3ff0000000000000 "
+#define TWO   " 4000000000000000 "
+#define THREE " 4008000000000000 "
+#define EIGHT " 4020000000000000 "
+#define FIRST " 0000000000000005 0000000000000064 " /* reference 5, time 100 */
 /* Behind the hint and the schema: with both sides, and with one bucket. */
 #define INTS   HALF "01 08" THREE "02 0101 0401  01 0202  02 0401  02 0202"
 #define FLOATS HALF ONE EIGHT THREE "02 0101 0401  01 0202  02" TWO ONE "02" ONE THREE
@@ -44,8 +44,8 @@ static void write_histogram(struct buf *out, struct record *r, const struct reco
         float_histogram_from_int(&r->arena, x->h, &h);
     else
         h = *x->fh;
-    buf_printf(out, " %d@%d=%s%d/%d zero %g:%g of %g, sum %g +", (int)x->ref, (int)x->t, x->h ? "h" : "f", h.hint, h.schema, h.zero_threshold,
-               h.zero_count, h.count, h.sum);
+    buf_printf(out, " %d@%d=%s%d/%d zero %g:%g of %g, sum %g +", (int)x->ref, (int)x->t,
+               x->h ? "h" : "f", h.hint, h.schema, h.zero_threshold, h.zero_count, h.count, h.sum);
     write_spans(out, h.positive.spans, h.positive.spans_count);
     write_numbers(out, h.positive.buckets, h.positive.buckets_count);
     buf_c(out, " -");
@@ -60,19 +60,24 @@ static void write_item(struct buf *out, struct record *r, size_t i)
         buf_printf(out, " %d@", (int)r->series[i].ref);
         labels_write(out, r->series[i].labels);
     } else if (r->type == RECORD_SAMPLES) {
-        buf_printf(out, " %d@%d=%g", (int)r->samples[i].ref, (int)r->samples[i].t, f64_from_bits(r->samples[i].v));
+        buf_printf(out, " %d@%d=%g", (int)r->samples[i].ref, (int)r->samples[i].t,
+                   f64_from_bits(r->samples[i].v));
     } else if (r->type == RECORD_TOMBSTONES) {
-        buf_printf(out, " %d@%d..%d", (int)r->tombstones[i].ref, (int)r->tombstones[i].interval.mint, (int)r->tombstones[i].interval.maxt);
+        buf_printf(out, " %d@%d..%d", (int)r->tombstones[i].ref,
+                   (int)r->tombstones[i].interval.mint, (int)r->tombstones[i].interval.maxt);
     } else if (r->type == RECORD_EXEMPLARS) {
         assert_true(r->exemplars[i].e.has_t);
-        buf_printf(out, " %d@%d=%g", (int)r->exemplars[i].ref, (int)r->exemplars[i].e.t, r->exemplars[i].e.value);
+        buf_printf(out, " %d@%d=%g", (int)r->exemplars[i].ref, (int)r->exemplars[i].e.t,
+                   r->exemplars[i].e.value);
         labels_write(out, r->exemplars[i].e.labels);
     } else if (r->type == RECORD_MMAP_MARKERS) {
-        buf_printf(out, " %d@%llx", (int)r->markers[i].ref, (unsigned long long)r->markers[i].chunk_ref);
+        buf_printf(out, " %d@%llx", (int)r->markers[i].ref,
+                   (unsigned long long)r->markers[i].chunk_ref);
     } else if (r->type == RECORD_METADATA) {
         const struct series_metadata *m = &r->metadata[i].m;
         assert_true(m->unit.p && m->help.p);
-        buf_printf(out, " %d@%d/%.*s/%.*s", (int)r->metadata[i].ref, m->type, STR_ARG(m->unit), STR_ARG(m->help));
+        buf_printf(out, " %d@%d/%.*s/%.*s", (int)r->metadata[i].ref, m->type, STR_ARG(m->unit),
+                   STR_ARG(m->help));
     } else {
         write_histogram(out, r, &r->histograms[i]);
     }
@@ -93,7 +98,9 @@ static void describe(struct record *r, struct str bytes, struct buf *out)
             buf_printf(out, " in [%d,%d]", (int)b.mint, (int)b.maxt);
     } else {
         assert_true(err.code == ERR_CORRUPT && r->n == 0 && r->type == RECORD_UNKNOWN);
-        assert_string_equal(err.text, arena_printf(&r->arena, "decode record of type %d: invalid size", bytes.p[0]).p);
+        assert_string_equal(
+            err.text,
+            arena_printf(&r->arena, "decode record of type %d: invalid size", bytes.p[0]).p);
         buf_c(out, "corrupt");
     }
     mem_free(copy);
@@ -114,7 +121,8 @@ static void encode_item(struct buf *b, const struct record *r, size_t i)
     else if (r->type == RECORD_METADATA)
         record_metadata_item(b, r->metadata[i].ref, &r->metadata[i].m);
     else
-        record_histogram_item(b, 5, 100, r->histograms[i].ref, r->histograms[i].t, r->histograms[i].h, r->histograms[i].fh);
+        record_histogram_item(b, 5, 100, r->histograms[i].ref, r->histograms[i].t,
+                              r->histograms[i].h, r->histograms[i].fh);
 }
 
 static void encode(struct buf *b, const struct record *r, uint8_t type)
@@ -134,38 +142,58 @@ struct known {
 };
 
 static const struct known written[] = {
-    { "01 0000000000000007 02 0161 0162 0163 00  0000000000000009 01 00 00", "1: 7@{a=\"b\", c=\"\"} 9@{=\"\"}", 2 },
-    { "02" FIRST "00 00" ONE "03 04" TWO "8001 00" THREE "8101 00" ONE "808001 00" TWO "8001 01" HALF "8201 00" ONE,
+    { "01 0000000000000007 02 0161 0162 0163 00  0000000000000009 01 00 00",
+      "1: 7@{a=\"b\", c=\"\"} 9@{=\"\"}", 2 },
+    { "02" FIRST "00 00" ONE "03 04" TWO "8001 00" THREE "8101 00" ONE "808001 00" TWO
+      "8001 01" HALF "8201 00" ONE,
       "2: 5@100=1 3@102=2 69@100=3 -60@100=1 8197@100=2 69@99=0.5 70@100=1 in [99,102]", 8 },
     { "03 0000000000000007 01 04  0000000000000008 8001 8201", "3: 7@-1..2 8@64..65", 2 },
-    { "04" FIRST "02 03" HALF "01 0161 0162  01 04" ONE "00", "4: 6@98=0.5{a=\"b\"} 4@102=1{} in [98,102]", 3 },
-    { "05 0000000000000007 0000000100000008  0000000000000009 0000000200000010", "5: 7@100000008 9@200000010", 2 },
-    { "06 8001 07 02 04554e4954 0173 0448454c50 026869  09 01 02 04554e4954 00 0448454c50 00", "6: 128@7/s/hi 9@1//", 2 },
+    { "04" FIRST "02 03" HALF "01 0161 0162  01 04" ONE "00",
+      "4: 6@98=0.5{a=\"b\"} 4@102=1{} in [98,102]", 3 },
+    { "05 0000000000000007 0000000100000008  0000000000000009 0000000200000010",
+      "5: 7@100000008 9@200000010", 2 },
+    { "06 8001 07 02 04554e4954 0173 0448454c50 026869  09 01 02 04554e4954 00 0448454c50 00",
+      "6: 128@7/s/hi 9@1//", 2 },
     { "07" FIRST "02 03  03 10" INTS "01 04  01 07" INT,
-      "7: 6@98=h3/8 zero 0.5:1 of 8, sum 3 +(-1,1)(2,1)2,1 -(1,2)1,2 4@102=h1/-4 zero 0:0 of 2, sum 3 +(4,1)2 - in [98,102]", 3 },
+      "7: 6@98=h3/8 zero 0.5:1 of 8, sum 3 +(-1,1)(2,1)2,1 -(1,2)1,2 4@102=h1/-4 zero 0:0 of 2, "
+      "sum 3 +(4,1)2 - in [98,102]",
+      3 },
     { "08" FIRST "02 03  02 10" FLOATS "01 04  00 07" FLOAT,
-      "8: 6@98=f2/8 zero 0.5:1 of 8, sum 3 +(-1,1)(2,1)2,1 -(1,2)1,3 4@102=f0/-4 zero 0:0 of 2, sum 3 +(4,1)2 - in [98,102]", 3 },
-    { "09" FIRST "00 00  00 69" INT BOUNDS, "7: 5@100=h0/-53 zero 0:0 of 2, sum 3 +(4,1)2 -1,2 in [100,100]", 2 },
-    { "0a" FIRST "00 00  00 69" FLOAT BOUNDS, "8: 5@100=f0/-53 zero 0:0 of 2, sum 3 +(4,1)2 -1,2 in [100,100]", 2 },
+      "8: 6@98=f2/8 zero 0.5:1 of 8, sum 3 +(-1,1)(2,1)2,1 -(1,2)1,3 4@102=f0/-4 zero 0:0 of 2, "
+      "sum 3 +(4,1)2 - in [98,102]",
+      3 },
+    { "09" FIRST "00 00  00 69" INT BOUNDS,
+      "7: 5@100=h0/-53 zero 0:0 of 2, sum 3 +(4,1)2 -1,2 in [100,100]", 2 },
+    { "0a" FIRST "00 00  00 69" FLOAT BOUNDS,
+      "8: 5@100=f0/-53 zero 0:0 of 2, sum 3 +(4,1)2 -1,2 in [100,100]", 2 },
 };
 
 static const struct known only_read[] = {
     /* With start times: none, that of the one before, or its own. */
-    { "0b 0a c801 8001" ONE "02 04 00" TWO "02 03 01" THREE "05 06 02 8001" HALF, "2: 5@100=1 6@102=2 7@98=3 4@103=0.5 in [98,103]", 4 },
+    { "0b 0a c801 8001" ONE "02 04 00" TWO "02 03 01" THREE "05 06 02 8001" HALF,
+      "2: 5@100=1 6@102=2 7@98=3 4@103=0.5 in [98,103]", 4 },
     { "0c 0a c801 8001 00 00" INT "02 04 01 00 00" INT "02 03 02 8001 00 00" INT,
-      "7: 5@100=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - 6@102=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - 7@98=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - in [98,102]", 3 },
+      "7: 5@100=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - 6@102=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - "
+      "7@98=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - in [98,102]",
+      3 },
     { "0d 0a c801 00 00 00" FLOAT, "8: 5@100=f0/0 zero 0:0 of 2, sum 3 +(4,1)2 - in [100,100]", 1 },
     /* Schemas: 9 and 52 are reduced to 8; 53, -5 and what is no 32 bits are unknown. So is a hint of 4. */
-    { "07" FIRST "00 00 04 12" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]", 2 },
-    { "08" FIRST "00 00 00 12" FLOAT, "8: 5@100=f0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]", 2 },
-    { "07" FIRST "00 00 00 68" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(1,1)2 - in [100,100]", 2 },
-    { "07" FIRST "00 00 00 6a" INT "00 00 00 09" INT "00 00 00 8080808020" INT "00 00 00 ffffffff1f" INT, "7:", 5 },
+    { "07" FIRST "00 00 04 12" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]",
+      2 },
+    { "08" FIRST "00 00 00 12" FLOAT, "8: 5@100=f0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]",
+      2 },
+    { "07" FIRST "00 00 00 68" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(1,1)2 - in [100,100]",
+      2 },
+    { "07" FIRST "00 00 00 6a" INT "00 00 00 09" INT "00 00 00 8080808020" INT
+      "00 00 00 ffffffff1f" INT,
+      "7:", 5 },
     /* Fields in any order, unknown ones too; a type that is unknown. */
     { "06 01 08 03 0448454c50 0168 0178 0179 04554e4954 0175  02 02 00", "6: 1@0/u/h 2@2//", 2 },
     /* Spans as large as they may be; buckets up to the last byte. */
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "02 ffffffff0f 00 feffffff0f 00  00 00 00",
       "7: 5@100=h0/0 zero 0:0 of 0, sum 0 +(-2147483648,0)(2147483647,0) - in [100,100]", 2 },
-    { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 00 ffffffff0f  00 00 00", "7:", 2 }, /* left out: it lacks its buckets */
+    { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 00 ffffffff0f  00 00 00",
+      "7:", 2 }, /* left out: it lacks its buckets */
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "00 04 0000 0000 0000 0000 00 00",
       "7: 5@100=h0/0 zero 0:0 of 0, sum 0 + -(0,0)(0,0)(0,0)(0,0) in [100,100]", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 8180808010 00  00 00 00", "corrupt", 2 },
@@ -227,8 +255,9 @@ static void what_only_others_write_is_read_or_refused(void **state)
 static void a_record_has_any_number_of_the_shortest_items(void **state)
 {
     static const char *const kinds[][2] = {
-        { "01", ZERO "00" },       { "02" FIRST, "00 00" ONE }, { "02" FIRST, "8001 00" ONE },   { "03", ZERO "00 00" },
-        { "04" FIRST, "00 00" ONE "00" }, { "05", ZERO ZERO },  { "06", "00 00 00" },            { "07" FIRST, "00 00 00 00" INT },
+        { "01", ZERO "00" },    { "02" FIRST, "00 00" ONE },       { "02" FIRST, "8001 00" ONE },
+        { "03", ZERO "00 00" }, { "04" FIRST, "00 00" ONE "00" },  { "05", ZERO ZERO },
+        { "06", "00 00 00" },   { "07" FIRST, "00 00 00 00" INT },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {

@@ -1,9 +1,9 @@
 /* tsdb/tail: the log as a stream begins where it is told to, also in another process, and says what it skipped. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "lib/tsdb_world.h"
@@ -15,7 +15,9 @@ static struct tsdb *open_db(struct memfs *m)
 {
     struct tsdb *db;
     struct err err = { 0 };
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = 60000, .wal_segment_bytes = 32768, .seed = 7 };
+    struct tsdb_options o = {
+        .fs = memfs_fs(m), .dir = STR("d"), .block_ms = 60000, .wal_segment_bytes = 32768, .seed = 7
+    };
     assert_true(tsdb_open(&o, NOW, &db, &err));
     return db;
 }

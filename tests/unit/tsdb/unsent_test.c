@@ -1,9 +1,9 @@
 /* tsdb/unsent, tsdb/outline: a tail gives every sample once and in order, wherever it stood when the log was cut or the process ended. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "storage/admin.h"
@@ -40,7 +40,11 @@ static void start(struct world *w)
 static struct world begin(uint64_t log_max_bytes)
 {
     struct world w = { .fs = memfs_new() };
-    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs), .dir = STR("d"), .block_ms = 20 * 60000, .seed = 7, .log_max_bytes = log_max_bytes };
+    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs),
+                                 .dir = STR("d"),
+                                 .block_ms = 20 * 60000,
+                                 .seed = 7,
+                                 .log_max_bytes = log_max_bytes };
     start(&w);
     return w;
 }
@@ -65,14 +69,20 @@ static void write_rounds(struct world *w, int count)
         int round = w->written++;
         assert_true(storage_appender(tsdb_storage(w->db), NULL, &a, &err));
         for (int kind = 0; kind < KINDS; kind++) {
-            const char name = (char)('a' + kind), life = (char)('A' + (kind == CHURNING ? round / LIFE : 0));
-            struct label v[] = { { STR("__name__"), str_of(&name, 1) }, { STR("life"), str_of(&life, 1) } };
+            const char name = (char)('a' + kind),
+                       life = (char)('A' + (kind == CHURNING ? round / LIFE : 0));
+            struct label v[] = { { STR("__name__"), str_of(&name, 1) },
+                                 { STR("life"), str_of(&life, 1) } };
             const struct labels ls = { v, 2 };
             const struct int_histogram h = { .sum = round };
-            int64_t t = NOW + round * STEP_MS - kind * 7000; /* no time divides what is before a place from what is behind it */
+            int64_t t =
+                NOW + round * STEP_MS -
+                kind * 7000; /* no time divides what is before a place from what is behind it */
             series_ref ref = 0;
             t -= kind == MIXED ? w->late_ms : 0;
-            assert_int_equal(kind == MIXED && round / 30 % 2 ? append_histogram(a, &ref, &ls, t, &h, NULL) : append_sample(a, &ref, &ls, t, round),
+            assert_int_equal(kind == MIXED && round / 30 % 2
+                                 ? append_histogram(a, &ref, &ls, t, &h, NULL)
+                                 : append_sample(a, &ref, &ls, t, round),
                              APPEND_OK);
         }
         assert_true(append_commit(a, &err));
@@ -107,13 +117,15 @@ static void read_samples(struct world *w, size_t most)
         assert_true(tail_next(t, &b, &got, &err));
         w->skipped |= b.skipped;
         for (size_t i = 0; i < b.series_count; i++)
-            refs[b.series[i].ref] = (struct told){ true, b.series[i].labels.v[0].value.p[0] - 'a', b.segment };
+            refs[b.series[i].ref] =
+                (struct told){ true, b.series[i].labels.v[0].value.p[0] - 'a', b.segment };
         for (size_t i = 0; b.series_collected && i < ARRAY_LEN(refs); i++)
             refs[i].known &= refs[i].segment >= b.collected_before;
         for (size_t i = 0; i < b.samples_count; i++)
             take(w, refs[b.samples[i].ref], b.samples[i].v);
         for (size_t i = 0; i < b.histograms_count; i++)
-            take(w, refs[b.histograms[i].ref], b.histograms[i].h ? b.histograms[i].h->sum : b.histograms[i].fh->sum);
+            take(w, refs[b.histograms[i].ref],
+                 b.histograms[i].h ? b.histograms[i].h->sum : b.histograms[i].fh->sum);
         w->place = b.next;
     }
     tail_close(t);
@@ -199,7 +211,8 @@ static void an_agent_passes_on_a_series_that_is_hours_behind(void **state)
         read_samples(&w, 1000);
     }
     read_the_rest(&w, false);
-    assert_false(has(&w, "d/wal/00000040")); /* the late ones do not have the log cut again and again */
+    assert_false(
+        has(&w, "d/wal/00000040")); /* the late ones do not have the log cut again and again */
     end(&w);
 }
 
@@ -217,7 +230,8 @@ static void an_agent_makes_no_blocks_of_what_came_out_of_order(void **state)
     start(&w);
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
     for (int i = 0; i < 2; i++)
-        assert_int_equal(append_sample(a, &ref, &(struct labels){ &name, 1 }, NOW - i, 1), APPEND_OK);
+        assert_int_equal(append_sample(a, &ref, &(struct labels){ &name, 1 }, NOW - i, 1),
+                         APPEND_OK);
     assert_true(append_commit(a, &err));
     write_rounds(&w, 600);
     arena_init(&memory, ARENA_NO_LIMIT);
@@ -256,7 +270,8 @@ static void a_log_that_is_written_again_keeps_what_is_unsent(void **state)
         memfs_put(w.fs, str_c(path), STR("of another log"));
         maintain(&w);
         assert_int_equal(has(&w, path), agent);
-        read_samples(&w, KINDS * (size_t)(1050 - w.read[STEADY])); /* up to the damage, without a gap */
+        read_samples(&w,
+                     KINDS * (size_t)(1050 - w.read[STEADY])); /* up to the damage, without a gap */
         assert_false(w.skipped);
         read_the_rest(&w, true);
         maintain(&w);

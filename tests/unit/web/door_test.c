@@ -8,7 +8,8 @@
 #include "web/web.h"
 
 /* These take the place of the files that are built into the program. */
-#define PACKED "\x1f\x8b\x08\0\0\0\0\0\0\x03\x2b\x48\x4c\x4f\x05\0\x20\xb6\x0a\x14\x04\0\0\0" /* "page" */
+#define PACKED                                                                                     \
+    "\x1f\x8b\x08\0\0\0\0\0\0\x03\x2b\x48\x4c\x4f\x05\0\x20\xb6\x0a\x14\x04\0\0\0" /* "page" */
 const struct page_asset page_assets[] = {
     { "index.html", "text/html", "\"1\"", (const unsigned char *)PACKED, sizeof PACKED - 1, 4 },
     { "app.js", "text/javascript", "\"2\"", (const unsigned char *)PACKED, sizeof PACKED - 1, 4 },
@@ -62,7 +63,8 @@ static void run(void *arg, struct api_call *c)
     api_v1_work(c);
 }
 
-static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out, struct err *err)
+static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out,
+                         struct err *err)
 {
     (void)arg, (void)err;
     buf_printf(out, "rules of %.*s", STR_ARG(q->space));
@@ -79,7 +81,8 @@ static void open_door(void)
     w.web.lifecycle_enabled = scenario_has("lifecycle");
     w.web.lifecycle_open = scenario_has("reload");
     w.v1.client_rules = scenario_has("client-rules") ? client_rules : NULL;
-    assert_true(!scenario_has("login") || http_login_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
+    assert_true(!scenario_has("login") ||
+                http_login_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
     web_open(&w.web);
 }
 
@@ -106,7 +109,8 @@ static void measured(void)
 {
     struct metric_registry *r = metric_registry_new();
     metric_registry_add(r, web_metrics, web_metrics_count, &w.web.stats, NULL, NULL);
-    metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count, &w.web.prometheus_stats, NULL, NULL);
+    metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count,
+                        &w.web.prometheus_stats, NULL, NULL);
     scenario_say_metrics(r, scenario_word(1));
     metric_registry_free(r);
 }
@@ -121,7 +125,9 @@ static void begin(void)
     w.control = (struct api){ .backend = { .arg = control, .ask = ask, .config = no_config },
                               .flags = &flag,
                               .flags_count = 1 };
-    w.v1 = (struct api_v1){ .storage = st, .local = st, .run = run, .version = STR("3.14.0"), .revision = STR("abc") };
+    w.v1 = (struct api_v1){
+        .storage = st, .local = st, .run = run, .version = STR("3.14.0"), .revision = STR("abc")
+    };
     w.web = (struct web){ .control = &w.control,
                           .early_v1 = &w.v1,
                           .get_limit = 1,
@@ -130,14 +136,16 @@ static void begin(void)
                           .quit = quit };
     metric_registry_add(w.web.registry, api_metrics, api_metrics_count, &w.counted, NULL, NULL);
     metric_stats_init(web_metrics, web_metrics_count, &w.web.stats);
-    metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count, &w.web.prometheus_stats);
+    metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count,
+                      &w.web.prometheus_stats);
 }
 
 static void end(void)
 {
     metric_registry_free(w.web.registry);
     metric_stats_deinit(web_metrics, web_metrics_count, &w.web.stats);
-    metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count, &w.web.prometheus_stats);
+    metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
+                        &w.web.prometheus_stats);
     spy_store_end();
 }
 

@@ -1,9 +1,9 @@
 /* The door while the server starts. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "api/v1.h"
 #include "web/web.h"
@@ -25,8 +25,11 @@ static void begin(struct visit *v, struct web *w, const char *method, const char
 {
     *v = (struct visit){ 0 };
     arena_init(&v->arena, ARENA_NO_LIMIT);
-    v->req = (struct http_request){ .arena = &v->arena, .method = str_c(method), .target = str_c(path), .path = str_c(path) };
-    v->call.call = (struct api_call){ .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
+    v->req = (struct http_request){
+        .arena = &v->arena, .method = str_c(method), .target = str_c(path), .path = str_c(path)
+    };
+    v->call.call =
+        (struct api_call){ .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
     web_handle(w, &v->call);
 }
 
@@ -80,7 +83,8 @@ static void a_server_that_starts_lives_but_is_not_ready(void **state)
     init(&f);
     check(&f.web, "/-/healthy", 200, "Prometheus Server is Healthy.\n");
     check(&f.web, "/-/ready", 503, "Service Unavailable");
-    check(&f.web, "/api/v1/status/walreplay", 200, "{\"status\":\"success\",\"data\":{\"min\":1,\"max\":5,\"current\":2}}");
+    check(&f.web, "/api/v1/status/walreplay", 200,
+          "{\"status\":\"success\",\"data\":{\"min\":1,\"max\":5,\"current\":2}}");
     check(&f.web, "/api/v1/query", 503, "Service Unavailable");
     check(&f.web, "/federate", 503, "Service Unavailable");
     deinit(&f);
@@ -127,8 +131,10 @@ static void beside_a_prefix_only_get_is_led_on(void **state)
     const struct {
         const char *method, *path;
         int status;
-    } rows[] = { { "GET", "/", 302 }, { "POST", "/", 405 }, { "HEAD", "/", 405 }, { "OPTIONS", "/", 200 }, { "GET", "/ops", 301 },
-                 { "POST", "/ops", 404 }, { "GET", "/opsy", 404 }, { "GET", "/ops/-/healthy", 200 } };
+    } rows[] = { { "GET", "/", 302 },     { "POST", "/", 405 },
+                 { "HEAD", "/", 405 },    { "OPTIONS", "/", 200 },
+                 { "GET", "/ops", 301 },  { "POST", "/ops", 404 },
+                 { "GET", "/opsy", 404 }, { "GET", "/ops/-/healthy", 200 } };
     struct fixture f;
     struct visit v;
     init(&f);
@@ -166,9 +172,13 @@ static void silences_are_named_by_every_form_of_a_uuid(void **state)
     const struct {
         const char *path;
         int status;
-    } rows[] = { { "/api/v2/silence/" ID, 404 }, { "/api/v2/silence/1111111122223333444455555555555F", 404 },
-                 { "/api/v2/silence/{" ID "}", 404 }, { "/api/v2/silence/URN:uuid:" ID, 404 }, { "/api/v2/silence/urn:guid:" ID, 422 },
-                 { "/api/v2/silence/" ID "0", 422 }, { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
+    } rows[] = { { "/api/v2/silence/" ID, 404 },
+                 { "/api/v2/silence/1111111122223333444455555555555F", 404 },
+                 { "/api/v2/silence/{" ID "}", 404 },
+                 { "/api/v2/silence/URN:uuid:" ID, 404 },
+                 { "/api/v2/silence/urn:guid:" ID, 422 },
+                 { "/api/v2/silence/" ID "0", 422 },
+                 { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
     struct fixture f;
     struct visit v;
     struct api api = { .backend = { .ask = knows_no_silence, .config = no_config } };

@@ -1,9 +1,9 @@
 /* What snappy, zstd, gzip and deflate promise alike: round trips, limits, refusals. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
@@ -170,10 +170,11 @@ static void the_first_byte_of_a_snappy_block_is_that_of_its_first_literal(void *
         struct str block;
         bool has;
     } cases[] = {
-        { STR_INIT("\x01\x00x"), true },     { STR_INIT("\x80\x01\xecx"), true },  { STR_INIT("\x01\xf0-x"), true },
-        { STR_INIT("\x01\xfc----x"), true }, { STR_INIT("\x01\xfc----"), false },  { STR_INIT("\x01\x01x"), false },
-        { STR_INIT("\x01\x02x"), false },    { STR_INIT("\x00\x00x"), false },     { STR_INIT("\x01"), false },
-        { STR_INIT("\x80\x80\x80"), false },
+        { STR_INIT("\x01\x00x"), true },     { STR_INIT("\x80\x01\xecx"), true },
+        { STR_INIT("\x01\xf0-x"), true },    { STR_INIT("\x01\xfc----x"), true },
+        { STR_INIT("\x01\xfc----"), false }, { STR_INIT("\x01\x01x"), false },
+        { STR_INIT("\x01\x02x"), false },    { STR_INIT("\x00\x00x"), false },
+        { STR_INIT("\x01"), false },         { STR_INIT("\x80\x80\x80"), false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         char *memory = mem_dup(cases[i].block.p, cases[i].block.n);
@@ -231,10 +232,12 @@ static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(voi
     buf_fill(&text, 'y', 300000);
     for (enum packing packing = PACKING_GZIP; packing <= PACKING_ZSTD; packing++) {
         struct zstd_packer *z = packing == PACKING_ZSTD ? zstd_packer_new(1) : NULL;
-        struct deflater *d = z ? NULL : deflater_new(packing == PACKING_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
+        struct deflater *d =
+            z ? NULL : deflater_new(packing == PACKING_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
         struct buf packed = used_buffer(), out = used_buffer();
         for (int last = 0; last < 2; last++) {
-            const struct str piece = last ? str_from(buf_view(&text), 20000) : str_sub(buf_view(&text), 0, 20000);
+            const struct str piece =
+                last ? str_from(buf_view(&text), 20000) : str_sub(buf_view(&text), 0, 20000);
             if (z)
                 zstd_packer_write(z, piece, last, &packed);
             else
@@ -251,7 +254,8 @@ static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(voi
         assert_true(str_eq(buf_view(&out), buf_view(&text)) && out.p[out.n] == 0);
         buf_c(&packed, "what follows the end");
         unpacker_begin(u, packing, buf_view(&packed), text.n);
-        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err), packing == PACKING_ZLIB ? UNPACK_DONE : UNPACK_FAILED);
+        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err),
+                         packing == PACKING_ZLIB ? UNPACK_DONE : UNPACK_FAILED);
         zstd_packer_free(z);
         deflater_free(d);
         buf_deinit(&packed);

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/rng.h"
 #include "wire/crc.h"
@@ -33,8 +33,10 @@ static void both_forms_agree_and_continue(void **state)
         uint32_t whole = crc32c_portable(0, bytes, n);
         assert_int_equal(crc32c(0, bytes, n), whole);
         assert_int_equal(crc32c(crc32c(0, bytes, cut), bytes + cut, n - cut), whole);
-        assert_int_equal(crc32c_portable(crc32c_portable(0, bytes, cut), bytes + cut, n - cut), whole);
-        assert_int_equal(crc32_ieee(crc32_ieee(0, bytes, cut), bytes + cut, n - cut), crc32_ieee(0, bytes, n));
+        assert_int_equal(crc32c_portable(crc32c_portable(0, bytes, cut), bytes + cut, n - cut),
+                         whole);
+        assert_int_equal(crc32_ieee(crc32_ieee(0, bytes, cut), bytes + cut, n - cut),
+                         crc32_ieee(0, bytes, n));
     }
 }
 

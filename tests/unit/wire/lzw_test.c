@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/base64.h"
 #include "base/rng.h"
@@ -40,9 +40,12 @@ static void long_texts_encode_to_gos_bytes(void **state)
         size_t out_n;
         uint64_t hash;
     } cases[] = {
-        { 5000, 4, 1624, 140648571597156328ull },     { 100000, 256, 136843, 10940678023426061998ull },
-        { 200000, 3, 47399, 9275296095851668788ull }, { 4000, 256, 5475, 15898071078707807577ull },
-        { 3837, 256, 5257, 15310677669321701616ull }, { 3838, 256, 5258, 18236663730387846028ull },
+        { 5000, 4, 1624, 140648571597156328ull },
+        { 100000, 256, 136843, 10940678023426061998ull },
+        { 200000, 3, 47399, 9275296095851668788ull },
+        { 4000, 256, 5475, 15898071078707807577ull },
+        { 3837, 256, 5257, 15310677669321701616ull },
+        { 3838, 256, 5258, 18236663730387846028ull },
         { 3839, 256, 5260, 14666596501002338981ull },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -153,8 +156,10 @@ static void a_decoder_stops_behind_the_code_that_fills_its_slice(void **state)
     lzw_encode(STR("aaaaaaaaaa"), &packed); /* strings of 1, 2, 3 and 4 */
     struct lzw_decoder *d = lzw_decoder_new(10);
     buf_c(&out, "kept");
-    assert_true(lzw_decoder_step(d, buf_view(&packed), 3, &out, &err) == LZW_MORE && out.n == 4 + 3);
-    assert_true(lzw_decoder_step(d, buf_view(&packed), 4, &out, &err) == LZW_MORE && out.n == 4 + 10);
+    assert_true(lzw_decoder_step(d, buf_view(&packed), 3, &out, &err) == LZW_MORE &&
+                out.n == 4 + 3);
+    assert_true(lzw_decoder_step(d, buf_view(&packed), 4, &out, &err) == LZW_MORE &&
+                out.n == 4 + 10);
     assert_int_equal(lzw_decoder_step(d, buf_view(&packed), 1, &out, &err), LZW_DONE);
     assert_string_equal(out.p, "keptaaaaaaaaaa");
     lzw_decoder_free(d);
@@ -173,7 +178,8 @@ static void texts_of_each_length_around_a_wider_code_come_back(void **state)
         struct err err;
         lzw_encode(str_of(text, n), &packed);
         assert_int_equal(packed.n, (9 * (n + 2) + (n > 254 ? n - 254 : 0) + 7) / 8);
-        assert_true(lzw_decode(buf_view(&packed), n, &out, &err) && str_eq(buf_view(&out), str_of(text, n)));
+        assert_true(lzw_decode(buf_view(&packed), n, &out, &err) &&
+                    str_eq(buf_view(&out), str_of(text, n)));
         buf_deinit(&packed);
         buf_deinit(&out);
     }

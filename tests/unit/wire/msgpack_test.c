@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "wire/msgpack.h"
@@ -39,8 +39,10 @@ static void integers_are_written_in_the_smallest_form(void **state)
 static void signed_integers_of_every_width_are_read(void **state)
 {
     (void)state;
-    const int64_t values[] = { -1, -32, -33, -128, -129, -32768, -32769, INT32_MIN, (int64_t)INT32_MIN - 1, INT64_MIN,
-                               INT64_MAX, 0 };
+    const int64_t values[] = { -1,        -32,       -33,
+                               -128,      -129,      -32768,
+                               -32769,    INT32_MIN, (int64_t)INT32_MIN - 1,
+                               INT64_MIN, INT64_MAX, 0 };
     for (size_t i = 0; i < ARRAY_LEN(values); i++) {
         struct buf b = { 0 };
         struct msgpack_reader r;
@@ -89,8 +91,20 @@ static void readers_take_every_form(void **state)
     struct msgpack_reader r;
     struct str s;
     const struct str strings[] = {
-        STR("\xa2" "ab"), STR("\xd9\x02" "ab"), STR("\xda\x00\x02" "ab"), STR("\xdb\x00\x00\x00\x02" "ab"),
-        STR("\xc4\x02" "ab"), STR("\xc5\x00\x02" "ab"), STR("\xc6\x00\x00\x00\x02" "ab"),
+        STR("\xa2"
+            "ab"),
+        STR("\xd9\x02"
+            "ab"),
+        STR("\xda\x00\x02"
+            "ab"),
+        STR("\xdb\x00\x00\x00\x02"
+            "ab"),
+        STR("\xc4\x02"
+            "ab"),
+        STR("\xc5\x00\x02"
+            "ab"),
+        STR("\xc6\x00\x00\x00\x02"
+            "ab"),
     };
     for (size_t i = 0; i < ARRAY_LEN(strings); i++) {
         msgpack_reader_init(&r, strings[i]);
@@ -104,8 +118,15 @@ static void readers_take_every_form(void **state)
     assert_null(s.p);
 
     const struct str numbers[] = {
-        STR("\xcc\x2a"), STR("\xcd\x00\x2a"), STR("\xce\x00\x00\x00\x2a"), STR("\xcf\0\0\0\0\0\0\0\x2a"), STR("\x2a"),
-        STR("\xd0\x2a"), STR("\xd1\x00\x2a"), STR("\xd2\x00\x00\x00\x2a"), STR("\xd3\0\0\0\0\0\0\0\x2a"),
+        STR("\xcc\x2a"),
+        STR("\xcd\x00\x2a"),
+        STR("\xce\x00\x00\x00\x2a"),
+        STR("\xcf\0\0\0\0\0\0\0\x2a"),
+        STR("\x2a"),
+        STR("\xd0\x2a"),
+        STR("\xd1\x00\x2a"),
+        STR("\xd2\x00\x00\x00\x2a"),
+        STR("\xd3\0\0\0\0\0\0\0\x2a"),
     };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
         uint64_t u;
@@ -122,7 +143,9 @@ static void readers_take_every_form(void **state)
     const struct {
         struct str text;
         bool want;
-    } bools[] = { { STR("\xc3"), true }, { STR("\xc2"), false }, { STR("\x01"), true }, { STR("\x00"), false } };
+    } bools[] = {
+        { STR("\xc3"), true }, { STR("\xc2"), false }, { STR("\x01"), true }, { STR("\x00"), false }
+    };
     for (size_t i = 0; i < ARRAY_LEN(bools); i++) {
         bool b;
         msgpack_reader_init(&r, bools[i].text);
@@ -134,7 +157,8 @@ static void readers_take_every_form(void **state)
 static void a_negative_number_is_no_unsigned_one(void **state)
 {
     (void)state;
-    const struct str texts[] = { STR("\xff"), STR("\xd0\x80"), STR("\xd1\xff\xff"), STR("\xd2\xff\xff\xff\xff"),
+    const struct str texts[] = { STR("\xff"), STR("\xd0\x80"), STR("\xd1\xff\xff"),
+                                 STR("\xd2\xff\xff\xff\xff"),
                                  STR("\xd3\xff\xff\xff\xff\xff\xff\xff\xff") };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct msgpack_reader r;
@@ -154,11 +178,16 @@ static void a_map_is_walked_in_any_order_past_unknown_keys(void **state)
     struct buf b = { 0 };
     msgpack_write_map(&b, 4);
     msgpack_write_str(&b, STR("Later"));
-    buf_str(&b, STR("\x82\xa1" "a\x93\x01\xca" "1234\xcb" "12345678\xa1" "b\x81\x01\xc4\x01z")); /* nested */
+    buf_str(&b, STR("\x82\xa1"
+                    "a\x93\x01\xca"
+                    "1234\xcb"
+                    "12345678\xa1"
+                    "b\x81\x01\xc4\x01z")); /* nested */
     msgpack_write_str(&b, STR("SeqNo"));
     msgpack_write_u64(&b, 7);
     msgpack_write_str(&b, STR("Ext"));
-    buf_str(&b, STR("\xd4\x05" "x"));
+    buf_str(&b, STR("\xd4\x05"
+                    "x"));
     msgpack_write_str(&b, STR("Node"));
     msgpack_write_str(&b, STR("n1"));
     buf_c(&b, "rest");
@@ -211,9 +240,23 @@ static void what_is_cut_or_claims_too_much_fails(void **state)
 {
     (void)state;
     const struct str bad[] = {
-        STR(""), STR("\xdf\xff\xff\xff\xff"), STR("\xdd\xff\xff\xff\xff"), STR("\x81\x01"), STR("\x91"), STR("\xc1"),
-        STR("\xa5" "ab"), STR("\xdb\xff\xff\xff\xff"), STR("\xcf\x01"), STR("\xc9\xff\xff\xff\xff"), STR("\xd8" "1234"),
-        STR("\xcb" "1234"), STR("\xde\x00"), STR("\xd9"),
+        STR(""),
+        STR("\xdf\xff\xff\xff\xff"),
+        STR("\xdd\xff\xff\xff\xff"),
+        STR("\x81\x01"),
+        STR("\x91"),
+        STR("\xc1"),
+        STR("\xa5"
+            "ab"),
+        STR("\xdb\xff\xff\xff\xff"),
+        STR("\xcf\x01"),
+        STR("\xc9\xff\xff\xff\xff"),
+        STR("\xd8"
+            "1234"),
+        STR("\xcb"
+            "1234"),
+        STR("\xde\x00"),
+        STR("\xd9"),
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct msgpack_reader r;
@@ -233,13 +276,19 @@ static void what_is_cut_or_claims_too_much_fails(void **state)
 static char kind_of(unsigned type, size_t *bytes)
 {
     static const char kinds[] = "n?bbsssxxxffuuuuiiiixxxxxsssaamm"; /* from 0xc0 on */
-    static const size_t sizes[] = { 1, 0, 1, 1, 3, 260, 0, 4, 261, 0, 5, 9, 2, 3, 5, 9, 2, 3, 5, 9, 3, 4, 6, 10, 18, 3, 260, 0, 260, 0, 517, 0 };
+    static const size_t sizes[] = { 1, 0, 1, 1, 3, 260, 0, 4,  261, 0, 5,   9, 2,   3, 5,   9,
+                                    2, 3, 5, 9, 3, 4,   6, 10, 18,  3, 260, 0, 260, 0, 517, 0 };
     *bytes = type < 0x80 || type >= 0xe0 ? 1
              : type < 0x90               ? 1 + 2 * (type & 15)
              : type < 0xa0               ? 1 + (type & 15)
              : type < 0xc0               ? 1 + (type & 31)
                                          : sizes[type - 0xc0];
-    return type < 0x80 ? 'u' : type < 0x90 ? 'm' : type < 0xa0 ? 'a' : type < 0xc0 ? 's' : type < 0xe0 ? kinds[type - 0xc0] : '-';
+    return type < 0x80   ? 'u'
+           : type < 0x90 ? 'm'
+           : type < 0xa0 ? 'a'
+           : type < 0xc0 ? 's'
+           : type < 0xe0 ? kinds[type - 0xc0]
+                         : '-';
 }
 
 static struct msgpack_reader reader;

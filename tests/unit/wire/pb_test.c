@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"
@@ -109,9 +109,22 @@ static void damaged_messages_fail(void **state)
 {
     (void)state;
     const struct str bad[] = {
-        STR("\x08"), STR("\x08\x80"), STR("\x12\x05" "abcd"), STR("\x09" "1234567"), STR("\x0d" "123"), STR("\x00\x01"),
-        STR("\x0c"), STR("\x0b"), STR("\x0b\x14"), STR("\x0e\x01"), STR("\x0f\x01"),
-        STR("\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"), STR("\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01\x01"),
+        STR("\x08"),
+        STR("\x08\x80"),
+        STR("\x12\x05"
+            "abcd"),
+        STR("\x09"
+            "1234567"),
+        STR("\x0d"
+            "123"),
+        STR("\x00\x01"),
+        STR("\x0c"),
+        STR("\x0b"),
+        STR("\x0b\x14"),
+        STR("\x0e\x01"),
+        STR("\x0f\x01"),
+        STR("\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+        STR("\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01\x01"),
         STR("\x88\x80\x80\x80\x10\x01"),
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
@@ -152,7 +165,8 @@ static void packed_fields_walk_to_their_end(void **state)
     assert_false(pb_packed_varint(&packed, &v, &failed));
     assert_true(failed);
     failed = false;
-    packed = STR("\0\0\0\0\0\0\xf8\x3f" "1234");
+    packed = STR("\0\0\0\0\0\0\xf8\x3f"
+                 "1234");
     assert_true(pb_packed_f64(&packed, &d, &failed) && fabs(d - 1.5) < 1e-12);
     assert_false(pb_packed_f64(&packed, &d, &failed));
     assert_true(failed);
@@ -161,7 +175,8 @@ static void packed_fields_walk_to_their_end(void **state)
 static void fields_are_found_by_their_number(void **state)
 {
     (void)state;
-    const struct str message = STR("\x0a\x01x\x08\x05\x12\x01y\x0a\x01z\x20\x07"); /* 1: "x", 1: 5, 2: "y", 1: "z", 4: 7 */
+    const struct str message =
+        STR("\x0a\x01x\x08\x05\x12\x01y\x0a\x01z\x20\x07"); /* 1: "x", 1: 5, 2: "y", 1: "z", 4: 7 */
     struct pb_reader r;
     struct pb_field v[4];
     struct str bytes;
@@ -170,7 +185,8 @@ static void fields_are_found_by_their_number(void **state)
     assert_true(pb_next_bytes(&r, 1, &bytes) && str_eq(bytes, STR("z")));
     assert_false(pb_next_bytes(&r, 1, &bytes) || r.failed);
     assert_true(pb_last_fields(message, v, ARRAY_LEN(v)));
-    assert_true(str_eq(v[1].bytes, STR("z")) && str_eq(v[2].bytes, STR("y")) && v[3].bytes.n == 0 && v[3].value == 0);
+    assert_true(str_eq(v[1].bytes, STR("z")) && str_eq(v[2].bytes, STR("y")) && v[3].bytes.n == 0 &&
+                v[3].value == 0);
     assert_false(pb_last_fields(str_sub(message, 0, 7), v, ARRAY_LEN(v)));
     assert_int_equal(v[1].value, 5);
 }

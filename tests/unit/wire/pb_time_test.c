@@ -35,7 +35,8 @@ static void nanoseconds_are_carried_and_seconds_cut(void **state)
         pb_write_i64(&b, 2, cases[i].ns);
         pb_write_i64(&b, 3, 9);
         pb_write_fixed64(&b, 1, 9);
-        assert_true(pb_read_time(buf_view(&b), &t) && t.s == cases[i].wanted.s && t.ns == cases[i].wanted.ns);
+        assert_true(pb_read_time(buf_view(&b), &t) && t.s == cases[i].wanted.s &&
+                    t.ns == cases[i].wanted.ns);
         buf_deinit(&b);
     }
 }

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "yaml/bind.h"
 
@@ -55,9 +55,9 @@ static const struct bind item_fields[] = {
     BIND_STR(struct item, name, "name", "Name.", .required = "missing name"),
     BIND_I64(struct item, n, "n", "Number.", .fallback = "7"),
 };
-static const struct bind_type item_bind =
-    BIND_TYPE("test.Item", struct item, item_fields, .check = item_check,
-              .line_offset = offsetof(struct item, line), .null_offset = offsetof(struct item, null));
+static const struct bind_type item_bind = BIND_TYPE(
+    "test.Item", struct item, item_fields, .check = item_check,
+    .line_offset = offsetof(struct item, line), .null_offset = offsetof(struct item, null));
 static const struct bind keyed_fields[] = {
     BIND_STRS(struct keyed, values, "values", "Values."),
 };
@@ -128,10 +128,12 @@ static void every_kind_is_read(void **state)
 {
     (void)state;
     struct fixture f;
-    assert_true(bind(&f, "flag: no\nmaybe: on\ncount: 0x10\nlimit: 0\nsize: 2.9\nratio: 1\ntext: 1.50\nsecret: s\n"
-                         "wait: 1h30m\ncolor: green\nlist: [a, 2, ~]\nmap: {b: 1, a: x}\nlists: {k: [v, w]}\n"
-                         "tree: {x: [1]}\nobject: {name: o}\npointer: {name: p, n: 3}\ninner: i\n"
-                         "items:\n- name: q\n-\nkeyed: {z: {values: [1]}, a: {}}\n"));
+    assert_true(bind(
+        &f,
+        "flag: no\nmaybe: on\ncount: 0x10\nlimit: 0\nsize: 2.9\nratio: 1\ntext: 1.50\nsecret: s\n"
+        "wait: 1h30m\ncolor: green\nlist: [a, 2, ~]\nmap: {b: 1, a: x}\nlists: {k: [v, w]}\n"
+        "tree: {x: [1]}\nobject: {name: o}\npointer: {name: p, n: 3}\ninner: i\n"
+        "items:\n- name: q\n-\nkeyed: {z: {values: [1]}, a: {}}\n"));
     const struct thing *t = &f.thing;
     assert_false(t->flag);
     assert_int_equal(t->maybe, TRISTATE_TRUE);
@@ -144,7 +146,8 @@ static void every_kind_is_read(void **state)
     assert_int_equal(t->color, 2);
     assert_int_equal(t->list.n, 3);
     assert_true(str_eq(t->list.v[1], STR("2")) && t->list.v[2].n == 0);
-    assert_true(str_eq(t->map.v[0].key, STR("a")) && str_eq(str_map_get(&t->map, STR("b")), STR("1")));
+    assert_true(str_eq(t->map.v[0].key, STR("a")) &&
+                str_eq(str_map_get(&t->map, STR("b")), STR("1")));
     assert_int_equal(t->lists.v[0].values.n, 2);
     assert_int_equal(t->tree->kind, YAML_MAPPING);
     assert_int_equal(t->object.n, 7);
@@ -166,7 +169,8 @@ static void defaults_stand_and_null_clears_them(void **state)
     (void)state;
     struct fixture f;
     assert_true(bind(&f, "{}"));
-    assert_true(f.thing.flag && str_eq(f.thing.text, STR("hello")) && f.thing.object.n == 7 && !f.thing.pointer);
+    assert_true(f.thing.flag && str_eq(f.thing.text, STR("hello")) && f.thing.object.n == 7 &&
+                !f.thing.pointer);
     assert_null(f.thing.list.v);
     done(&f);
     assert_true(bind(&f, "flag: ~\ntext: null\nlist: []\nobject:\n"));
@@ -183,15 +187,18 @@ static void type_errors_are_collected(void **state)
     (void)state;
     refuses("flag: maybe\ntext: [a]\nfoo: 1\ncount: x\nitems: {a: b}\nlist: a=b\nwait: 1d\n",
             "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `maybe` into bool\n"
-            "  line 2: cannot unmarshal !!seq into string\n  line 3: field foo not found in type test.Thing\n"
-            "  line 4: cannot unmarshal !!str `x` into int\n  line 5: cannot unmarshal !!map into []test.Item\n"
+            "  line 2: cannot unmarshal !!seq into string\n  line 3: field foo not found in type "
+            "test.Thing\n"
+            "  line 4: cannot unmarshal !!str `x` into int\n  line 5: cannot unmarshal !!map into "
+            "[]test.Item\n"
             "  line 6: cannot unmarshal !!str `a=b` into []string\n"
             "  line 7: cannot unmarshal !!str `1d` into time.Duration");
     refuses("text: a\ntext: b\nmap: {a: 1, a: 2}\ntree: {x: 1, x: 2}\n",
             "yaml: unmarshal errors:\n  line 2: field text already set in type test.Thing\n"
             "  line 3: key \"a\" already set in map\n  line 4: key \"x\" already set in map");
-    refuses("object: a long text indeed\n",
-            "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `a long ...` into test.Item");
+    refuses(
+        "object: a long text indeed\n",
+        "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `a long ...` into test.Item");
     refuses("count: -9223372036854775809\nsize: -1\n",
             "yaml: unmarshal errors:\n  line 2: cannot unmarshal !!int `-1` into uint64");
 }
@@ -203,7 +210,8 @@ static void a_failed_check_ends_everything(void **state)
     refuses("object: {}\n", "missing name");
     refuses("color: blue\n", "unknown colour: blue");
     /* An object with a type error is not checked. */
-    refuses("object: {name: [], n: 13}\n", "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string");
+    refuses("object: {name: [], n: 13}\n",
+            "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string");
     struct fixture f;
     assert_false(bind(&f, "flag: yes\n\nitems:\n- name: a\n- name: b\n  n: 13\n"));
     assert_int_equal(f.err.line, 5);
@@ -218,7 +226,8 @@ static void merged_keys_are_no_duplicates(void **state)
     assert_int_equal(f.thing.pointer->n, 2);
     assert_true(str_eq(f.thing.pointer->name, STR("a")));
     done(&f);
-    refuses("tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, *b]}]\n<<: [*c, *c, *c, *c, *c]\n",
+    refuses("tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
+            "*b]}]\n<<: [*c, *c, *c, *c, *c]\n",
             "field count is merged more than 100 times");
 }
 
@@ -237,21 +246,24 @@ static void dump_hides_secrets_and_leaves_zeros_out(void **state)
 {
     (void)state;
     struct fixture f;
-    assert_true(bind(&f, "secret: hush\ntext: ''\nwait: 90s\nlist: [a, '5']\nitems: [{name: x}]\ncolor: red\n"
-                         "map: {b10: x, b9: z}\n"));
+    assert_true(bind(
+        &f, "secret: hush\ntext: ''\nwait: 90s\nlist: [a, '5']\nitems: [{name: x}]\ncolor: red\n"
+            "map: {b10: x, b9: z}\n"));
     struct buf out = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&out);
     bind_emit(e, &thing_bind, &f.thing);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
-    assert_string_equal(out.p,
-                        "flag: true\nsecret: <secret>\nwait: 1m30s\ncolor: red\nlist: [a, \"5\"]\nmap:\n  b9: z\n"
-                        "  b10: x\nobject:\n  \"n\": 7\nitems:\n- name: x\n  \"n\": 7\n");
+    assert_string_equal(
+        out.p,
+        "flag: true\nsecret: <secret>\nwait: 1m30s\ncolor: red\nlist: [a, \"5\"]\nmap:\n  b9: z\n"
+        "  b10: x\nobject:\n  \"n\": 7\nitems:\n- name: x\n  \"n\": 7\n");
     buf_deinit(&out);
     done(&f);
 }
 
-static void count_row(void *arg, struct str path, const struct bind_type *owner, const struct bind *field)
+static void count_row(void *arg, struct str path, const struct bind_type *owner,
+                      const struct bind *field)
 {
     (void)owner;
     assert_true(path.n > 0 && field->doc[0]);
@@ -263,8 +275,8 @@ static void walk_visits_every_row(void **state)
     (void)state;
     size_t rows = 0;
     bind_walk(&thing_bind, count_row, &rows);
-    assert_int_equal(rows, ARRAY_LEN(thing_fields) - 1 + 1 /* inlined */ + 3 * ARRAY_LEN(item_fields) +
-                               ARRAY_LEN(keyed_fields));
+    assert_int_equal(rows, ARRAY_LEN(thing_fields) - 1 + 1 /* inlined */ +
+                               3 * ARRAY_LEN(item_fields) + ARRAY_LEN(keyed_fields));
 }
 
 static void past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked(void **state)
@@ -278,7 +290,8 @@ static void past_the_errors_that_are_kept_objects_with_errors_still_are_not_chec
     buf_c(&text, "]\nobject: {name: [], n: 13}");
     assert_false(bind(&f, text.p));
     assert_true(
-        str_starts(err_text(&f.err), STR("yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string\n")));
+        str_starts(err_text(&f.err),
+                   STR("yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string\n")));
     done(&f);
     buf_deinit(&text);
 }
@@ -296,8 +309,10 @@ static void hooks_are_told_of_errors_in_elements(void **state)
     assert_int_equal(bind_read_strs(&b, nodes[1], &list), BIND_TYPE_ERROR);
     assert_int_equal(bind_read_str_map(&b, nodes[2], "", &map), BIND_OK);
     assert_int_equal(bind_read_str_map(&b, nodes[3], "", &map), BIND_TYPE_ERROR);
-    assert_true(!str_map_has(&(struct str_map){ 0 }, STR_EMPTY) && !str_map_get(&(struct str_map){ 0 }, STR_EMPTY).n);
-    assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) && str_map_get(&map, STR("b")).n == 0);
+    assert_true(!str_map_has(&(struct str_map){ 0 }, STR_EMPTY) &&
+                !str_map_get(&(struct str_map){ 0 }, STR_EMPTY).n);
+    assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) &&
+                str_map_get(&map, STR("b")).n == 0);
     done(&f);
 }
 
@@ -334,7 +349,9 @@ static void every_key_within_two_edits_gets_the_hint_and_no_other(void **state)
         struct yaml_node key = { .kind = YAML_STRING, .text = { letters, 0 } };
         for (unsigned rest = number; rest; rest = (rest - 1) / 4)
             letters[key.text.n++] = "iner"[(rest - 1) % 4];
-        const struct yaml_node map = { .kind = YAML_MAPPING, .n = 1, .pairs = &(struct yaml_pair){ &key, &key, 0 } };
+        const struct yaml_node map = { .kind = YAML_MAPPING,
+                                       .n = 1,
+                                       .pairs = &(struct yaml_pair){ &key, &key, 0 } };
         f.notices.n = 0;
         bool known = bind_read_object(&b, &small_bind, &map, &f.thing.inlined) == BIND_OK;
         if (f.notices.n != (!known && is_within(key.text, STR("inner"), 2)))

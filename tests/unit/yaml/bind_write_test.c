@@ -67,10 +67,13 @@ static bool length_is_zero(const void *value)
     return *(const int64_t *)value == 0;
 }
 
-static const struct bind_scalar word = { .go_type = "Word", .size = sizeof(struct str), .parse = parse_word };
-static const struct bind_scalar length = {
-    .size = sizeof(int64_t), .parse_node = parse_length, .emit = emit_length, .is_zero = length_is_zero
-};
+static const struct bind_scalar word = { .go_type = "Word",
+                                         .size = sizeof(struct str),
+                                         .parse = parse_word };
+static const struct bind_scalar length = { .size = sizeof(int64_t),
+                                           .parse_node = parse_length,
+                                           .emit = emit_length,
+                                           .is_zero = length_is_zero };
 
 static bool check_part(struct binding *b, void *object, struct err *err)
 {
@@ -81,7 +84,8 @@ static bool check_part(struct binding *b, void *object, struct err *err)
 }
 
 /* A text is the name, and -1 says that it was written so. */
-static enum bind_result parse_name(struct binding *b, const struct yaml_node *node, void *object, bool *taken)
+static enum bind_result parse_name(struct binding *b, const struct yaml_node *node, void *object,
+                                   bool *taken)
 {
     struct part *p = object;
     if (node->kind == YAML_BOOL)
@@ -105,8 +109,9 @@ static const struct bind part_fields[] = {
     BIND_STR_MAP(struct part, map, "map", "", .go_type = "Map"),
 };
 static const struct bind_type part =
-    BIND_TYPE("Part", struct part, part_fields, .check = check_part, .parse_short = parse_name, .emit_short = emit_name,
-              .line_offset = offsetof(struct part, line), .null_offset = offsetof(struct part, null));
+    BIND_TYPE("Part", struct part, part_fields, .check = check_part, .parse_short = parse_name,
+              .emit_short = emit_name, .line_offset = offsetof(struct part, line),
+              .null_offset = offsetof(struct part, null));
 
 static void init_part(void *object)
 {
@@ -124,31 +129,35 @@ static const struct bind_type plain_part = BIND_TYPE("Part", struct part, part_f
 static const struct bind keyed_fields[] = { BIND_INLINE(struct keyed, part, &plain_part) };
 static const struct bind_type keyed = BIND_TYPE("Keyed", struct keyed, keyed_fields);
 
-static const char *const colors[] = { "", "red", "green", NULL }, *const sides[] = { "left", "right", NULL };
+static const char *const colors[] = { "", "red", "green", NULL }, *const sides[] = { "left",
+                                                                                     "right",
+                                                                                     NULL };
 static const struct bind_type all;
 
-#define ROWS(...)                                                                                            \
-    BIND_BOOL(struct all, flag, "flag", "", __VA_ARGS__),                                                    \
-    BIND_TRISTATE(struct all, maybe, "maybe", "", __VA_ARGS__),                                              \
-    BIND_I64(struct all, count, "count", "", __VA_ARGS__),                                                   \
-    BIND_U64(struct all, size, "size", "", __VA_ARGS__),                                                     \
-    BIND_F64(struct all, ratio, "ratio", "", __VA_ARGS__),                                                   \
-    BIND_GO_NS(struct all, wait_ns, "wait", "", __VA_ARGS__),                                                \
-    BIND_ENUM(struct all, side, "side", "", sides, "no side: ", .go_type = "Side", __VA_ARGS__),             \
-    BIND_STR(struct all, text, "text", "", __VA_ARGS__),                                                     \
-    BIND_SECRET(struct all, secret, "secret", "", __VA_ARGS__),                                              \
-    BIND_SCALAR(struct all, word, "word", "", &word, __VA_ARGS__),                                           \
-    BIND_SCALAR(struct all, hidden, "hidden", "", &word, .secret = true, .go_type = "Hidden", __VA_ARGS__),  \
-    BIND_SCALAR(struct all, length, "length", "", &length, __VA_ARGS__),                                     \
-    BIND_SCALARS(struct all, words, "words", "", &word, __VA_ARGS__),                                        \
-    BIND_STRS(struct all, list, "list", "", __VA_ARGS__),                                                    \
-    BIND_STR_MAP(struct all, map, "map", "", __VA_ARGS__),                                                   \
-    BIND_STR_LISTS(struct all, lists, "lists", "", __VA_ARGS__),                                             \
-    BIND_TREE(struct all, tree, "tree", "", __VA_ARGS__),                                                    \
-    BIND_TREE(struct all, typed, "typed", "", .go_type = "Typed", __VA_ARGS__),                              \
-    BIND_POINTER(struct all, pointer, "pointer", "", &part, __VA_ARGS__),                                    \
-    BIND_LIST(struct all, parts, "parts", "", &part, __VA_ARGS__),                                           \
-    BIND_MAP(struct all, keyed, "keyed", "", &keyed, __VA_ARGS__)
+#define ROWS(...)                                                                                  \
+    BIND_BOOL(struct all, flag, "flag", "", __VA_ARGS__),                                          \
+        BIND_TRISTATE(struct all, maybe, "maybe", "", __VA_ARGS__),                                \
+        BIND_I64(struct all, count, "count", "", __VA_ARGS__),                                     \
+        BIND_U64(struct all, size, "size", "", __VA_ARGS__),                                       \
+        BIND_F64(struct all, ratio, "ratio", "", __VA_ARGS__),                                     \
+        BIND_GO_NS(struct all, wait_ns, "wait", "", __VA_ARGS__),                                  \
+        BIND_ENUM(struct all, side, "side", "", sides, "no side: ", .go_type = "Side",             \
+                  __VA_ARGS__),                                                                    \
+        BIND_STR(struct all, text, "text", "", __VA_ARGS__),                                       \
+        BIND_SECRET(struct all, secret, "secret", "", __VA_ARGS__),                                \
+        BIND_SCALAR(struct all, word, "word", "", &word, __VA_ARGS__),                             \
+        BIND_SCALAR(struct all, hidden, "hidden", "", &word, .secret = true, .go_type = "Hidden",  \
+                    __VA_ARGS__),                                                                  \
+        BIND_SCALAR(struct all, length, "length", "", &length, __VA_ARGS__),                       \
+        BIND_SCALARS(struct all, words, "words", "", &word, __VA_ARGS__),                          \
+        BIND_STRS(struct all, list, "list", "", __VA_ARGS__),                                      \
+        BIND_STR_MAP(struct all, map, "map", "", __VA_ARGS__),                                     \
+        BIND_STR_LISTS(struct all, lists, "lists", "", __VA_ARGS__),                               \
+        BIND_TREE(struct all, tree, "tree", "", __VA_ARGS__),                                      \
+        BIND_TREE(struct all, typed, "typed", "", .go_type = "Typed", __VA_ARGS__),                \
+        BIND_POINTER(struct all, pointer, "pointer", "", &part, __VA_ARGS__),                      \
+        BIND_LIST(struct all, parts, "parts", "", &part, __VA_ARGS__),                             \
+        BIND_MAP(struct all, keyed, "keyed", "", &keyed, __VA_ARGS__)
 
 static const struct bind all_fields[] = {
     ROWS(.always = false),
@@ -176,7 +185,8 @@ static struct str text_of(size_t i)
     struct str text = scenario_word(i).n ? scenario_word(i) : scenario_more();
     for (size_t at = 0; at < text.n; at++) {
         bool escaped = text.p[at] == '%' && ascii_is_xdigit(text.p[at + 1]);
-        buf_byte(&b, (char)(escaped ? ascii_xdigit_value(text.p[at + 1]) << 4 | ascii_xdigit_value(text.p[at + 2])
+        buf_byte(&b, (char)(escaped ? ascii_xdigit_value(text.p[at + 1]) << 4 |
+                                          ascii_xdigit_value(text.p[at + 2])
                                     : text.p[at]));
         at += escaped ? 2 : 0;
     }
@@ -211,7 +221,9 @@ static void say_emitted(const struct bind_type *type, const void *object)
 /* bind TEXT... [--always | --lenient] [--ignoring]: one after the other, with one binding */
 static void bind(void)
 {
-    const struct bind_type *type = scenario_has("always") ? &shown : scenario_has("lenient") ? &lenient : &all;
+    const struct bind_type *type = scenario_has("always")    ? &shown
+                                   : scenario_has("lenient") ? &lenient
+                                                             : &all;
     struct binding b = { .arena = scenario_arena(), .ignores_unknown = scenario_has("ignoring") };
     for (size_t i = 1; i == 1 || scenario_word(i).n; i++) {
         struct yaml_doc doc;
@@ -241,7 +253,10 @@ static void write_node(struct buf *b, const struct yaml_node *n)
     if (n->tag.n)
         buf_printf(b, "<%s>", n->tag.p);
     if (scenario_has("places"))
-        buf_printf(b, "%u:%u%s ", n->line, n->column, n->flow ? " flow" : n->quoted ? " quoted" : "");
+        buf_printf(b, "%u:%u%s ", n->line, n->column,
+                   n->flow     ? " flow"
+                   : n->quoted ? " quoted"
+                               : "");
     if (!map && n->kind != YAML_SEQUENCE) {
         buf_printf(b, "%s%s%s", n->kind == YAML_STRING ? "" : yaml_kind_name(n->kind),
                    n->kind == YAML_STRING ? "" : " ", n->text.p);
@@ -269,14 +284,16 @@ static void tree(void)
             say_emitted(NULL, doc.root);
         } else if (doc.root) {
             write_node(&b, doc.root);
-            scenario_say("%s%s", arena_str_take(scenario_arena(), &b).p, doc.goes_on ? ", and more" : "");
+            scenario_say("%s%s", arena_str_take(scenario_arena(), &b).p,
+                         doc.goes_on ? ", and more" : "");
         }
         yaml_doc_deinit(&doc);
         assert_null(doc.root);
     }
 }
 
-static void note_row(void *arg, struct str path, const struct bind_type *owner, const struct bind *field)
+static void note_row(void *arg, struct str path, const struct bind_type *owner,
+                     const struct bind *field)
 {
     assert_true(str_ends(path, str_c(field->key)));
     buf_printf(arg, "%.*s of %s, ", STR_ARG(path), owner->name);
@@ -295,7 +312,10 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "bind", bind }, { "tree", tree }, { "walk", walk }, { 0 } };
-    static const char *const paths[] = { "tests/unit/yaml/trees.scn", "tests/unit/yaml/tables.scn", NULL };
+    static const struct scenario_verb verbs[] = {
+        { "bind", bind }, { "tree", tree }, { "walk", walk }, { 0 }
+    };
+    static const char *const paths[] = { "tests/unit/yaml/trees.scn", "tests/unit/yaml/tables.scn",
+                                         NULL };
     return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
 }

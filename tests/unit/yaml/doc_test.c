@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "base/buf.h"
 #include "yaml/doc.h"
@@ -43,8 +43,10 @@ static void resolves(const char *text, enum yaml_kind kind, double number)
 static void plain_scalars_are_yaml_1_1(void **state)
 {
     (void)state;
-    static const char *const yes[] = { "y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON" };
-    static const char *const no[] = { "n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF" };
+    static const char *const yes[] = { "y",    "Y",    "yes", "Yes", "YES", "true",
+                                       "True", "TRUE", "on",  "On",  "ON" };
+    static const char *const no[] = { "n",     "N",     "no",  "No",  "NO", "false",
+                                      "False", "FALSE", "off", "Off", "OFF" };
     struct yaml_doc doc;
     for (size_t i = 0; i < ARRAY_LEN(yes); i++) {
         assert_true(parse(&doc, yes[i])->kind == YAML_BOOL && doc.root->b);
@@ -85,7 +87,8 @@ static void scalars_keep_their_text(void **state)
 {
     (void)state;
     struct yaml_doc doc;
-    const struct yaml_node *n = parse(&doc, "a: 1.50\nb: |\n  x\n  y\nc: !!binary |\n  aGVs\n  bG8=\n");
+    const struct yaml_node *n =
+        parse(&doc, "a: 1.50\nb: |\n  x\n  y\nc: !!binary |\n  aGVs\n  bG8=\n");
     assert_true(str_eq(yaml_get(n, STR("a"))->text, STR("1.50")));
     assert_true(str_eq(yaml_get(n, STR("b"))->text, STR("x\ny\n")));
     assert_true(yaml_get(n, STR("b"))->quoted);
@@ -100,12 +103,14 @@ static void merges_take_the_place_of_their_key(void **state)
 {
     (void)state;
     struct yaml_doc doc;
-    const struct yaml_node *n = parse(&doc, "base: &b {x: 1, y: 2}\nother: &o {x: 8, z: 9}\n"
-                                            "late: {x: 5, <<: *b}\nearly: {<<: *b, x: 5}\nboth: {<<: [*o, *b]}\n");
+    const struct yaml_node *n =
+        parse(&doc, "base: &b {x: 1, y: 2}\nother: &o {x: 8, z: 9}\n"
+                    "late: {x: 5, <<: *b}\nearly: {<<: *b, x: 5}\nboth: {<<: [*o, *b]}\n");
     assert_int_equal(yaml_get(yaml_get(n, STR("late")), STR("x"))->i,
                      1); /* as go-yaml v2: document order decides */
     assert_int_equal(yaml_get(yaml_get(n, STR("early")), STR("x"))->i, 5);
-    assert_int_equal(yaml_get(yaml_get(n, STR("both")), STR("x"))->i, 8); /* the first of a list wins */
+    assert_int_equal(yaml_get(yaml_get(n, STR("both")), STR("x"))->i,
+                     8); /* the first of a list wins */
     assert_int_equal(yaml_get(yaml_get(n, STR("both")), STR("y"))->i, 2);
     assert_int_equal(yaml_get(n, STR("early"))->pairs[0].group, 1);
     assert_int_equal(yaml_get(n, STR("early"))->pairs[2].group, 0);
@@ -171,7 +176,8 @@ static void an_apostrophe_may_be_escaped_in_double_quotes(void **state)
     (void)state;
     static const char *const want[] = { "it's", "\\'", "\\'", "a\\", "b\\'c", "d\\'\n" };
     struct yaml_doc doc;
-    const struct yaml_node *list = parse(&doc, "- \"it\\'s\"\n- \"\\\\'\"\n- \"\\\\\\'\"\n- 'a\\'\n- b\\'c # \\'\n- |\n  d\\'\n");
+    const struct yaml_node *list = parse(
+        &doc, "- \"it\\'s\"\n- \"\\\\'\"\n- \"\\\\\\'\"\n- 'a\\'\n- b\\'c # \\'\n- |\n  d\\'\n");
     assert_int_equal(list->n, ARRAY_LEN(want));
     for (size_t i = 0; i < list->n; i++)
         assert_true(str_eq(list->items[i]->text, str_c(want[i])));
@@ -183,7 +189,8 @@ static void a_slash_may_not_be_escaped_in_double_quotes(void **state)
     (void)state;
     static const char *const want[] = { "\\/", "\\/", "a\\/b\\'/", "\\/\n" };
     struct yaml_doc doc;
-    const struct yaml_node *list = parse(&doc, "- \"\\\\/\"\n- '\\/'\n- a\\/b\\'/ # \"\\/\"\n- |\n  \\/\n");
+    const struct yaml_node *list =
+        parse(&doc, "- \"\\\\/\"\n- '\\/'\n- a\\/b\\'/ # \"\\/\"\n- |\n  \\/\n");
     assert_int_equal(list->n, ARRAY_LEN(want));
     for (size_t i = 0; i < list->n; i++)
         assert_true(str_eq(list->items[i]->text, str_c(want[i])));

@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "yaml/emit.h"
 
@@ -55,15 +55,19 @@ static void quotes_are_go_yamls(void **state)
 static void long_lines_are_folded(void **state)
 {
     (void)state;
-    prints(STR("a long text of many words that does not fit into the eighty columns of a line and goes on"),
-           "k: a long text of many words that does not fit into the eighty columns of a line and\n  goes on\n");
+    prints(STR("a long text of many words that does not fit into the eighty columns of a line and "
+               "goes on"),
+           "k: a long text of many words that does not fit into the eighty columns of a line and\n "
+           " goes on\n");
 }
 
 static void keys_sort_as_in_go_yaml(void **state)
 {
     (void)state;
-    static const char *const sorted[] = { "",  "_", "\xf0\x9f\x94\xa5", "1", "2", "10", "A", "B",
-                                          "a", "a_b", "a1", "a2", "a10", "ab", "b" };
+    static const char *const sorted[] = {
+        "",   "_", "\xf0\x9f\x94\xa5", "1", "2", "10", "A", "B", "a", "a_b", "a1", "a2", "a10",
+        "ab", "b"
+    };
     for (size_t i = 0; i < ARRAY_LEN(sorted); i++)
         for (size_t j = 0; j < ARRAY_LEN(sorted); j++) {
             int cmp = yaml_key_cmp(str_c(sorted[i]), str_c(sorted[j]));
@@ -75,8 +79,10 @@ static void keys_sort_as_in_go_yaml(void **state)
 static void trees_come_back(void **state)
 {
     (void)state;
-    const char *text = "2: two\ntrue: yes\nb:\n- 1\n- 1.5\n- null\n- []\n- {}\nz: {a10: x, a9: 0x10}\n";
-    const char *want = "true: true\n2: two\nb:\n- 1\n- 1.5\n- null\n- []\n- {}\nz:\n  a9: 16\n  a10: x\n";
+    const char *text =
+        "2: two\ntrue: yes\nb:\n- 1\n- 1.5\n- null\n- []\n- {}\nz: {a10: x, a9: 0x10}\n";
+    const char *want =
+        "true: true\n2: two\nb:\n- 1\n- 1.5\n- null\n- []\n- {}\nz:\n  a9: 16\n  a10: x\n";
     struct yaml_doc doc;
     struct err err = { 0 };
     struct buf out = { 0 };

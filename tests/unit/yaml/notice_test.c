@@ -31,7 +31,8 @@ static void a_notice_is_a_line_of_its_own_texts(void **state)
 static void what_is_too_much_is_only_counted(void **state)
 {
     static char mebibyte[1 << 20];
-    const struct notice_field fields[] = { { "large", { mebibyte, sizeof mebibyte } }, { "small", STR_INIT("v") } };
+    const struct notice_field fields[] = { { "large", { mebibyte, sizeof mebibyte } },
+                                           { "small", STR_INIT("v") } };
     struct notices ns;
     (void)state;
     notices_init(&ns);
@@ -39,7 +40,8 @@ static void what_is_too_much_is_only_counted(void **state)
     assert_true(ns.n == 0 && ns.dropped == 1);
     for (uint32_t line = 1; line <= NOTICES_MAX + 2; line++)
         notice_add(&ns, NOTICE_HINT, line, NULL, 0, "text");
-    assert_true(ns.n == NOTICES_MAX && ns.dropped == 3 && ns.v[NOTICES_MAX - 1].line == NOTICES_MAX);
+    assert_true(ns.n == NOTICES_MAX && ns.dropped == 3 &&
+                ns.v[NOTICES_MAX - 1].line == NOTICES_MAX);
     notices_deinit(&ns);
     assert_true(!ns.v && ns.n == 0 && ns.dropped == 0);
 }

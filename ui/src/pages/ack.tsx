@@ -19,11 +19,26 @@ export const isAck = (s: Silence) => !!s.annotations?.ack_alerts;
 
 const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
 
-export function AckButton({ load, session, done }: { load: LoadAlerts; session: Session; done: () => void }) {
+export function AckButton({
+  load,
+  session,
+  done,
+}: {
+  load: LoadAlerts;
+  session: Session;
+  done: () => void;
+}) {
   const [open, setOpen] = useState(false);
   return (
     <>
-      <button class="primary" data-key="a" title="Stop repeated notifications until the alert resolves" onClick={() => setOpen(true)}>Ack</button>
+      <button
+        class="primary"
+        data-key="a"
+        title="Stop repeated notifications until the alert resolves"
+        onClick={() => setOpen(true)}
+      >
+        Ack
+      </button>
       {open && <AckDialog load={load} session={session} close={() => setOpen(false)} done={done} />}
     </>
   );
@@ -31,31 +46,75 @@ export function AckButton({ load, session, done }: { load: LoadAlerts; session: 
 
 /* Removes the acknowledgements named in `counts`, which holds how many of the displayed alerts each
  * one covers. An acknowledgement is removed as a whole, so the user confirms if it covers others. */
-export function UnackButton({ counts, acks, done }: { counts: Record<string, number>; acks: Acks; done: () => void }) {
+export function UnackButton({
+  counts,
+  acks,
+  done,
+}: {
+  counts: Record<string, number>;
+  acks: Acks;
+  done: () => void;
+}) {
   const [act, error] = useChange(done);
   const remove = async () => {
-    const others = Object.entries(counts).reduce((sum, [id, count]) => sum + acks[id].alerts - count, 0);
-    if (others > 0 && !confirm(`This also unacknowledges ${alertsCount(others)} acknowledged at the same time.`)) return;
+    const others = Object.entries(counts).reduce(
+      (sum, [id, count]) => sum + acks[id].alerts - count,
+      0,
+    );
+    if (
+      others > 0 &&
+      !confirm(`This also unacknowledges ${alertsCount(others)} acknowledged at the same time.`)
+    )
+      return;
     await Promise.all(Object.keys(counts).map(removeAck));
   };
-  return <><button onClick={() => act(remove)}>Unacknowledge</button><Trouble text={error} /></>;
+  return (
+    <>
+      <button onClick={() => act(remove)}>Unacknowledge</button>
+      <Trouble text={error} />
+    </>
+  );
 }
 
 /* Shows Ack or Unacknowledge for one alert. `ackId` names the acknowledgement that covers it, if any. */
-export function AlertAckButton({ alert, ackId, acks, session, done }: {
-  alert: Alert; ackId: string | undefined; acks: Acks; session: Session; done: () => void;
+export function AlertAckButton({
+  alert,
+  ackId,
+  acks,
+  session,
+  done,
+}: {
+  alert: Alert;
+  ackId: string | undefined;
+  acks: Acks;
+  session: Session;
+  done: () => void;
 }) {
-  return ackId ? <UnackButton counts={{ [ackId]: 1 }} acks={acks} done={done} />
-    : <AckButton load={async () => ({ alerts: [alert], total: 1 })} session={session} done={done} />;
+  return ackId ? (
+    <UnackButton counts={{ [ackId]: 1 }} acks={acks} done={done} />
+  ) : (
+    <AckButton load={async () => ({ alerts: [alert], total: 1 })} session={session} done={done} />
+  );
 }
 
 function countByName(alerts: Alert[]): [string, number][] {
   const counts = new Map<string, number>();
-  for (const { labels } of alerts) counts.set(labels.alertname ?? "", (counts.get(labels.alertname ?? "") ?? 0) + 1);
+  for (const { labels } of alerts)
+    counts.set(labels.alertname ?? "", (counts.get(labels.alertname ?? "") ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || a[0].localeCompare(b[0]));
 }
 
-function AckDialog({ load, session, close, done }: { load: LoadAlerts; session: Session; close: () => void; done: () => void }) {
+function AckDialog({
+  load,
+  session,
+  close,
+  done,
+}: {
+  load: LoadAlerts;
+  session: Session;
+  close: () => void;
+  done: () => void;
+}) {
   const dialog = useRef<HTMLDialogElement>(null);
   const selection = useLive(load, "ack", 0);
   const [knownAuthor] = useState(session.user ?? remembered());
@@ -77,29 +136,65 @@ function AckDialog({ load, session, close, done }: { load: LoadAlerts; session: 
   };
   return (
     <dialog ref={dialog} class="ack" onClose={close} aria-label="Acknowledge alerts">
-      <form class="silence" onSubmit={(e) => { e.preventDefault(); act(submit); }}>
+      <form
+        class="silence"
+        onSubmit={(e) => {
+          e.preventDefault();
+          act(submit);
+        }}
+      >
         <Loaded live={selection}>
           {({ alerts, total }) => (
             <>
-              <h2>Acknowledge {alertsCount(alerts.length)}{total > alerts.length && ` of ${total}`}</h2>
-              <p class="labels">{countByName(alerts).map(([name, count]) => <span class="label">{name} × {count}</span>)}</p>
+              <h2>
+                Acknowledge {alertsCount(alerts.length)}
+                {total > alerts.length && ` of ${total}`}
+              </h2>
+              <p class="labels">
+                {countByName(alerts).map(([name, count]) => (
+                  <span class="label">
+                    {name} × {count}
+                  </span>
+                ))}
+              </p>
             </>
           )}
         </Loaded>
         <p class="dim">
-          Repeated notifications stop until these alerts resolve or the acknowledgement expires. New alerts and resolutions are still notified.
+          Repeated notifications stop until these alerts resolve or the acknowledgement expires. New
+          alerts and resolutions are still notified.
         </p>
-        <label class="field wide">Your name
-          <input name="author" required pattern=".*\S.*" autocomplete="username" autofocus={!knownAuthor} readOnly={!!session.user}
-            value={author} onInput={(e) => setAuthor(e.currentTarget.value)} />
+        <label class="field wide">
+          Your name
+          <input
+            name="author"
+            required
+            pattern=".*\S.*"
+            autocomplete="username"
+            autofocus={!knownAuthor}
+            readOnly={!!session.user}
+            value={author}
+            onInput={(e) => setAuthor(e.currentTarget.value)}
+          />
         </label>
-        <label class="field wide">Comment
-          <input name="comment" placeholder="optional" autofocus={!!knownAuthor} value={comment} onInput={(e) => setComment(e.currentTarget.value)} />
+        <label class="field wide">
+          Comment
+          <input
+            name="comment"
+            placeholder="optional"
+            autofocus={!!knownAuthor}
+            value={comment}
+            onInput={(e) => setComment(e.currentTarget.value)}
+          />
         </label>
         <Trouble text={error} />
         <div class="actions">
-          <button class="primary" disabled={!selection.data?.alerts.length}>Acknowledge</button>
-          <button type="button" onClick={close}>Cancel</button>
+          <button class="primary" disabled={!selection.data?.alerts.length}>
+            Acknowledge
+          </button>
+          <button type="button" onClick={close}>
+            Cancel
+          </button>
         </div>
       </form>
     </dialog>
@@ -109,19 +204,35 @@ function AckDialog({ load, session, close, done }: { load: LoadAlerts; session: 
 /* The detail page of an acknowledgement. */
 export function AckDetails({ silence, again }: { silence: Silence; again: () => void }) {
   const [act, error] = useChange(again);
-  const fingerprints = silence.annotations!.ack_alerts.split(","), shown = fingerprints.slice(0, 50);
+  const fingerprints = silence.annotations!.ack_alerts.split(","),
+    shown = fingerprints.slice(0, 50);
   const expired = silence.status.state === "expired";
   return (
     <article class="card">
-      <h1>Acknowledgement <span class="dim">{silence.status.state}</span></h1>
-      <p><Text text={silence.comment} /></p>
-      <p>Created by {silence.createdBy} at <Time at={silence.startsAt} />; {expired ? "expired" : "expires"} <Time at={silence.endsAt} ago />.</p>
-      <p>It was created for {alertsCount(fingerprints.length)} and ends for each when that alert resolves.</p>
+      <h1>
+        Acknowledgement <span class="dim">{silence.status.state}</span>
+      </h1>
+      <p>
+        <Text text={silence.comment} />
+      </p>
+      <p>
+        Created by {silence.createdBy} at <Time at={silence.startsAt} />;{" "}
+        {expired ? "expired" : "expires"} <Time at={silence.endsAt} ago />.
+      </p>
+      <p>
+        It was created for {alertsCount(fingerprints.length)} and ends for each when that alert
+        resolves.
+      </p>
       <p class="labels">
-        {shown.map((fp) => <a class="label" href={`#/alert/${fp}`}>{fp}</a>)}
+        {shown.map((fp) => (
+          <a class="label" href={`#/alert/${fp}`}>
+            {fp}
+          </a>
+        ))}
         {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
       </p>
-      {!expired && <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>} <Trouble text={error} />
+      {!expired && <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>}{" "}
+      <Trouble text={error} />
     </article>
   );
 }

@@ -19,19 +19,51 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
       {({ groups, acks }) => {
         const a = groups[0]?.examples[0];
         const [ackId] = Object.keys(groups[0]?.ackCounts ?? {});
-        return !a ? <PastAlert which={which} /> : (
+        return !a ? (
+          <PastAlert which={which} />
+        ) : (
           <>
             <article class="card">
-              <h1><Severity labels={a.labels} /> {a.labels.alertname}</h1>
-              <p><AlertState a={a} ackId={ackId} acks={acks} outOfHours={groups.every((g) => g.states.muted)} />; started <Time at={a.startsAt} />, last received <Time at={a.updatedAt} ago /> <DayBars hours={hours} /></p>
+              <h1>
+                <Severity labels={a.labels} /> {a.labels.alertname}
+              </h1>
+              <p>
+                <AlertState
+                  a={a}
+                  ackId={ackId}
+                  acks={acks}
+                  outOfHours={groups.every((g) => g.states.muted)}
+                />
+                ; started <Time at={a.startsAt} />, last received <Time at={a.updatedAt} ago />{" "}
+                <DayBars hours={hours} />
+              </p>
               <LabelList labels={a.labels} />
               <div class="tools">
-                <AlertAckButton alert={a} ackId={ackId} acks={acks} session={session} done={live.again} />
-                <a class="button" href={labelsLink("silences/new", a.labels)}>Silence</a>
-                <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>Show group</a>
+                <AlertAckButton
+                  alert={a}
+                  ackId={ackId}
+                  acks={acks}
+                  session={session}
+                  done={live.again}
+                />
+                <a class="button" href={labelsLink("silences/new", a.labels)}>
+                  Silence
+                </a>
+                <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>
+                  Show group
+                </a>
                 <SourceLink alert={a} isLocal={isLocal} />
               </div>
-              <dl>{Object.entries(a.annotations).map(([n, v]) => <><dt>{n}</dt><dd class="description"><Text text={v} /></dd></>)}</dl>
+              <dl>
+                {Object.entries(a.annotations).map(([n, v]) => (
+                  <>
+                    <dt>{n}</dt>
+                    <dd class="description">
+                      <Text text={v} />
+                    </dd>
+                  </>
+                ))}
+              </dl>
               <AlertGraph alerts={[a]} isLocal={isLocal} />
             </article>
             <Accounts which={which} key={a.status.state + ackId} matchers={fromLabels(a.labels)} />
@@ -46,7 +78,15 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
 function PastAlert({ which }: { which: string }) {
   return (
     <Loaded live={useOwn<{ events: Event[] }>("events?limit=1&" + which)}>
-      {({ events: [e] }) => e ? <Accounts which={which} matchers={fromLabels(e.labels)} /> : <Empty>No alert has this fingerprint, and none had it as far back as the history goes.</Empty>}
+      {({ events: [e] }) =>
+        e ? (
+          <Accounts which={which} matchers={fromLabels(e.labels)} />
+        ) : (
+          <Empty>
+            No alert has this fingerprint, and none had it as far back as the history goes.
+          </Empty>
+        )
+      }
     </Loaded>
   );
 }

@@ -1,35 +1,66 @@
 /* The alert list, to which notifications link. It has the filters and one row per group (group.tsx). */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { get, useLive, useOwn } from "../api";
-import { equals, filterOf, filterParams, fromLabels, parseFilter, quoteRegex, same, showFilter, showMatcher } from "../matchers";
+import {
+  equals,
+  filterOf,
+  filterParams,
+  fromLabels,
+  parseFilter,
+  quoteRegex,
+  same,
+  showFilter,
+  showMatcher,
+} from "../matchers";
 import { Empty, LabelList, Loaded, Paged, Time, alertsCount, useDay, useSteady } from "../parts";
 import { type Place, go, labelsLink, withParams } from "../router";
 import { now } from "../time";
 import type { Event, Group, Groups, Matcher, Mutes, Session, Silence, States } from "../types";
-import { Attempt, GroupRow, belongsTo, fetchLastNotifications, highestSeverity, severityRank, useLastNotifications } from "./group";
+import {
+  Attempt,
+  GroupRow,
+  belongsTo,
+  fetchLastNotifications,
+  highestSeverity,
+  severityRank,
+  useLastNotifications,
+} from "./group";
 import { SilenceSheet } from "./silence";
 
 const STATES: [keyof States, string, string][] = [
-  ["active", "▲", "firing"], ["acknowledged", "◐", "acknowledged"], ["silenced", "◌", "silenced"], ["inhibited", "⊘", "inhibited"], ["muted", "◷", "muted"],
+  ["active", "▲", "firing"],
+  ["acknowledged", "◐", "acknowledged"],
+  ["silenced", "◌", "silenced"],
+  ["inhibited", "⊘", "inhibited"],
+  ["muted", "◷", "muted"],
 ];
 const on = (place: Place, state: keyof States) =>
-  place.params.has(state) ? place.params.get(state) !== "false" : place.page === "group" || state === "active" || state === "acknowledged";
+  place.params.has(state)
+    ? place.params.get(state) !== "false"
+    : place.page === "group" || state === "active" || state === "acknowledged";
 
 const SOON_MS = 15 * 60_000;
-const rank = (g: Group) => (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
+const rank = (g: Group) =>
+  (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
 
 /* Matchers to complete the filter with, those of most alerts first. */
 function hintsOf(groups: Group[]): string[] {
   const counts = new Map<string, number>();
-  for (const g of groups) for (const m of fromLabels({ ...g.labels, ...g.common }).map(showMatcher)) counts.set(m, (counts.get(m) ?? 0) + g.count);
+  for (const g of groups)
+    for (const m of fromLabels({ ...g.labels, ...g.common }).map(showMatcher))
+      counts.set(m, (counts.get(m) ?? 0) + g.count);
   return [...counts].sort((a, b) => b[1] - a[1]).map(([m]) => m);
 }
 
 /* The number in the tab's title and as its icon, which is all that a narrow tab shows. Returns what undoes the icon. */
 function showInTab(firing: number): () => void {
-  const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]")!, bell = icon.href;
+  const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]")!,
+    bell = icon.href;
   document.title = (firing ? `(${firing}) ` : "") + "Alerts · tocsin";
-  if (firing) icon.href = "data:image/svg+xml," + encodeURIComponent(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><rect width="32" height="32" rx="8" fill="#b3261e"/>
+  if (firing)
+    icon.href =
+      "data:image/svg+xml," +
+      encodeURIComponent(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><rect width="32" height="32" rx="8" fill="#b3261e"/>
     <text x="16" y="23" fill="#fff" text-anchor="middle" font-family="sans-serif" font-size="${firing > 99 ? 16 : 22}">${firing > 99 ? "99+" : firing}</text></svg>`);
   return () => void (icon.href = bell);
 }
@@ -52,67 +83,140 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   if (by) ask.set("by", by.join(","));
   const live = useOwn<Groups>("groups?" + ask);
 
-  const [lost, told] = useLive((signal) => Promise.all([fetchLastNotifications("failed=true&limit=500", signal), fetchLastNotifications("limit=200", signal)]), "told").data ?? [];
+  const [lost, told] =
+    useLive(
+      (signal) =>
+        Promise.all([
+          fetchLastNotifications("failed=true&limit=500", signal),
+          fetchLastNotifications("limit=200", signal),
+        ]),
+      "told",
+    ).data ?? [];
   const lossOf = (g: Group) => lost?.find((e) => belongsTo(e, g));
   const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
   const onlyLost = place.params.has("undelivered");
-  const groups = (live.data?.groups ?? []).filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
-    .sort((a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id));
+  const groups = (live.data?.groups ?? [])
+    .filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
+    .sort(
+      (a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id),
+    );
   const day = useDay(by ? [] : groups.map((g) => g.id));
   /* A notification's link names only the receiver: what it was told last is opened, and stays so. */
-  const paged = useMemo(() => (receiver ? told?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined), [receiver, !told, !live.data]);
+  const paged = useMemo(
+    () => (receiver ? told?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined),
+    [receiver, !told, !live.data],
+  );
   const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
-  const [rows, news] = useSteady([...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged)), place.query);
+  const [rows, news] = useSteady(
+    [...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged)),
+    place.query,
+  );
   const unsearched = useRef<Group[]>([]);
   if (live.data && !words) unsearched.current = live.data.groups;
   const hints = useMemo(() => hintsOf(unsearched.current), [unsearched.current]);
   const receiverName = live.data?.receivers.find((r) => quoteRegex(r) === receiver);
   /* The default template writes the receiver's name where a regex is read: "Team (prod)" would match nothing. */
   const unquoted = !receiverName && live.data?.receivers.includes(receiver);
-  useEffect(() => void (unquoted && go(withParams(place, { receiver: quoteRegex(receiver) }), true)), [unquoted]);
+  useEffect(
+    () => void (unquoted && go(withParams(place, { receiver: quoteRegex(receiver) }), true)),
+    [unquoted],
+  );
   /* What it was told last may be over, or muted by now: then the rows are not what the link was about. */
-  const toldLast = receiverName ? told?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName) : undefined;
-  const gone = !filter.matchers.length && !words && !by && !onlyLost && toldLast && groups.length > 0 && !groups.some((g) => g.id === toldLast.groupId) ? toldLast : undefined;
+  const toldLast = receiverName
+    ? told?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName)
+    : undefined;
+  const gone =
+    !filter.matchers.length &&
+    !words &&
+    !by &&
+    !onlyLost &&
+    toldLast &&
+    groups.length > 0 &&
+    !groups.some((g) => g.id === toldLast.groupId)
+      ? toldLast
+      : undefined;
   const total = live.data?.totals.active ?? 0;
   useEffect(() => showInTab(total), [total]);
 
-  const setFilter = (ms: Matcher[], kept = words) => go(withParams(place, { words: kept, filter: ms.length ? showFilter(ms) : null }));
+  const setFilter = (ms: Matcher[], kept = words) =>
+    go(withParams(place, { words: kept, filter: ms.length ? showFilter(ms) : null }));
   const pick = (name: string, value: string, not: boolean) => {
     const m = { ...equals(name, value), isEqual: !not };
     if (!filter.matchers.some((x) => same(x, m))) setFilter([...filter.matchers, m]);
   };
   return (
     <>
-      <FilterBox matchers={filter.matchers} rest={filter.rest} set={(ms) => setFilter(ms, ms.length > filter.matchers.length ? "" : words)}
-        hints={hints} words={words} find={(w) => go(withParams(place, { words: w }), true)} />
+      <FilterBox
+        matchers={filter.matchers}
+        rest={filter.rest}
+        set={(ms) => setFilter(ms, ms.length > filter.matchers.length ? "" : words)}
+        hints={hints}
+        words={words}
+        find={(w) => go(withParams(place, { words: w }), true)}
+      />
       <div class="tools">
         <div class="states" role="group" aria-label="Shown states" aria-live="polite">
           {STATES.map(([s, shape, word]) => (
-            <button class={live.data?.totals[s] || s === "active" ? "" : "none"} aria-pressed={on(place, s)} onClick={() => go(withParams(place, { [s]: String(!on(place, s)) }))}>
+            <button
+              class={live.data?.totals[s] || s === "active" ? "" : "none"}
+              aria-pressed={on(place, s)}
+              onClick={() => go(withParams(place, { [s]: String(!on(place, s)) }))}
+            >
               <span aria-hidden="true">{shape}</span> {live.data?.totals[s] ?? "–"} {word}
             </button>
           ))}
           {(undelivered > 0 || onlyLost) && (
-            <button class="trouble" aria-pressed={onlyLost} onClick={() => go(withParams(place, { undelivered: onlyLost ? null : "true" }))}>
+            <button
+              class="trouble"
+              aria-pressed={onlyLost}
+              onClick={() => go(withParams(place, { undelivered: onlyLost ? null : "true" }))}
+            >
               <span aria-hidden="true">✖</span> {undelivered} not delivered
             </button>
           )}
         </div>
-        <label>Receiver{" "}
-          <select value={receiver} onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}>
+        <label>
+          Receiver{" "}
+          <select
+            value={receiver}
+            onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}
+          >
             <option value="">All</option>
-            {(live.data?.receivers ?? []).map((r) => <option value={quoteRegex(r)}>{r}</option>)}
+            {(live.data?.receivers ?? []).map((r) => (
+              <option value={quoteRegex(r)}>{r}</option>
+            ))}
             {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
           </select>
         </label>
-        <label>Group by{" "}
-          <input size={12} placeholder="route default" value={by?.join(",") ?? ""}
-            onChange={(e) => go(withParams(place, { group: e.currentTarget.value || null, customGrouping: e.currentTarget.value ? "true" : null }))} />
+        <label>
+          Group by{" "}
+          <input
+            size={12}
+            placeholder="route default"
+            value={by?.join(",") ?? ""}
+            onChange={(e) =>
+              go(
+                withParams(place, {
+                  group: e.currentTarget.value || null,
+                  customGrouping: e.currentTarget.value ? "true" : null,
+                }),
+              )
+            }
+          />
         </label>
-        {live.at > 0 && <span class="dim as-of">Updated <Time at={live.at} seconds /></span>}
+        {live.at > 0 && (
+          <span class="dim as-of">
+            Updated <Time at={live.at} seconds />
+          </span>
+        )}
       </div>
       {news}
-      {gone && <section class="card"><h2>The last notification was for a group that is not shown</h2><Told e={gone} /></section>}
+      {gone && (
+        <section class="card">
+          <h2>The last notification was for a group that is not shown</h2>
+          <Told e={gone} />
+        </section>
+      )}
       {!!live.data?.totals.silenced && <EndingSoon />}
       <Loaded live={live}>
         {(d) => {
@@ -120,36 +224,89 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           return groups.length ? (
             <ul class="rows">
               <Paged items={rows} size={50}>
-                {(g) => <GroupRow key={g.id} g={g} last={lossOf(g) ?? told?.find((e) => belongsTo(e, g))} hours={day[g.id]} filter={filter.matchers}
-                  acks={d.acks} open={opened === g.id} pick={pick} query={ask}
-                  toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })} silence={silence} session={session} reload={live.again} />}
+                {(g) => (
+                  <GroupRow
+                    key={g.id}
+                    g={g}
+                    last={lossOf(g) ?? told?.find((e) => belongsTo(e, g))}
+                    hours={day[g.id]}
+                    filter={filter.matchers}
+                    acks={d.acks}
+                    open={opened === g.id}
+                    pick={pick}
+                    query={ask}
+                    toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })}
+                    silence={silence}
+                    session={session}
+                    reload={live.again}
+                  />
+                )}
               </Paged>
             </ul>
           ) : hidden.length ? (
             <Empty>
               Not shown: {hidden.map(([s, , word]) => `${d.totals[s]} ${word}`).join(", ")}.{" "}
-              <a href={withParams(place, Object.fromEntries(hidden.map(([s]) => [s, "true"])))}>Show them</a>
+              <a href={withParams(place, Object.fromEntries(hidden.map(([s]) => [s, "true"])))}>
+                Show them
+              </a>
             </Empty>
           ) : (
             <>
-              <Empty>{filter.matchers.length || receiver || words || onlyLost || place.arg ? <>No firing alerts match. <a href="#/alerts">Show all</a></> : "No alerts are firing."}</Empty>
-              {(receiverName || place.arg) && <ToldLast query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })} />}
+              <Empty>
+                {filter.matchers.length || receiver || words || onlyLost || place.arg ? (
+                  <>
+                    No firing alerts match. <a href="#/alerts">Show all</a>
+                  </>
+                ) : (
+                  "No alerts are firing."
+                )}
+              </Empty>
+              {(receiverName || place.arg) && (
+                <ToldLast
+                  query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })}
+                />
+              )}
             </>
           );
         }}
       </Loaded>
-      {sheet && <SilenceSheet matchers={sheet} session={session} close={() => silence(null)} done={live.again} />}
+      {sheet && (
+        <SilenceSheet
+          matchers={sheet}
+          session={session}
+          close={() => silence(null)}
+          done={live.again}
+        />
+      )}
     </>
   );
 }
 
 /* Silences whose end will wake somebody. */
 function EndingSoon() {
-  const active = useLive((signal) => get<Silence[]>("api/v2/silences?expired=false&pending=false", signal), "active", 60_000).data ?? [];
-  const soon = active.filter((s) => Date.parse(s.endsAt) > now() && Date.parse(s.endsAt) < now() + SOON_MS);
+  const active =
+    useLive(
+      (signal) => get<Silence[]>("api/v2/silences?expired=false&pending=false", signal),
+      "active",
+      60_000,
+    ).data ?? [];
+  const soon = active.filter(
+    (s) => Date.parse(s.endsAt) > now() && Date.parse(s.endsAt) < now() + SOON_MS,
+  );
   const mutes = useOwn<Mutes>(soon.length ? "mutes" : null).data ?? {};
-  return <>{soon.filter((s) => mutes[s.id]).slice(0, 3).map((s) =>
-    <p class="warn">◌ <a href={`#/silences/${s.id}`}>A silence by {s.createdBy}</a> expires <Time at={s.endsAt} ago /> and still mutes {alertsCount(mutes[s.id]!)}.</p>)}</>;
+  return (
+    <>
+      {soon
+        .filter((s) => mutes[s.id])
+        .slice(0, 3)
+        .map((s) => (
+          <p class="warn">
+            ◌ <a href={`#/silences/${s.id}`}>A silence by {s.createdBy}</a> expires{" "}
+            <Time at={s.endsAt} ago /> and still mutes {alertsCount(mutes[s.id]!)}.
+          </p>
+        ))}
+    </>
+  );
 }
 
 /* Who comes late to a notification's link still learns what it was about. */
@@ -158,16 +315,35 @@ function ToldLast({ query }: { query: URLSearchParams }) {
   return events?.length ? (
     <section class="card">
       <h2>Recent notifications</h2>
-      {events.map((e) => <Told e={e} />)}
+      {events.map((e) => (
+        <Told e={e} />
+      ))}
     </section>
   ) : null;
 }
 
-const Told = ({ e }: { e: Event }) => <p class="head"><Attempt e={e} /> <LabelList labels={e.labels} /> <a href={labelsLink("why", e.labels)}>Show details</a></p>;
+const Told = ({ e }: { e: Event }) => (
+  <p class="head">
+    <Attempt e={e} /> <LabelList labels={e.labels} />{" "}
+    <a href={labelsLink("why", e.labels)}>Show details</a>
+  </p>
+);
 
 /* Matchers are taken with Enter; where `find` is given, plain words filter while they are typed. */
-export function FilterBox({ matchers, rest, set, words = "", find, hints = [] }: {
-  matchers: Matcher[]; rest: string; set: (ms: Matcher[]) => void; words?: string; find?: (words: string) => void; hints?: string[];
+export function FilterBox({
+  matchers,
+  rest,
+  set,
+  words = "",
+  find,
+  hints = [],
+}: {
+  matchers: Matcher[];
+  rest: string;
+  set: (ms: Matcher[]) => void;
+  words?: string;
+  find?: (words: string) => void;
+  hints?: string[];
 }) {
   const [text, type] = useState(rest || words);
   const [bad, complain] = useState("");
@@ -190,15 +366,48 @@ export function FilterBox({ matchers, rest, set, words = "", find, hints = [] }:
     set([...matchers, ...f.matchers]);
   };
   return (
-    <form class="filter" role="search" onSubmit={(e) => { e.preventDefault(); add(); }}>
+    <form
+      class="filter"
+      role="search"
+      onSubmit={(e) => {
+        e.preventDefault();
+        add();
+      }}
+    >
       {matchers.map((m, i) => (
-        <span class="chip">{showMatcher(m)}
-          <button type="button" aria-label={`Remove ${showMatcher(m)}`} onClick={() => set(matchers.filter((_, k) => k !== i))}>✕</button>
+        <span class="chip">
+          {showMatcher(m)}
+          <button
+            type="button"
+            aria-label={`Remove ${showMatcher(m)}`}
+            onClick={() => set(matchers.filter((_, k) => k !== i))}
+          >
+            ✕
+          </button>
         </span>
       ))}
-      <input type="search" aria-label="Filter" list="hints" placeholder={find ? "Filter by text or label=value" : "name=value"} value={text} aria-invalid={!!bad} onInput={(e) => type(e.currentTarget.value)} />
-      <datalist id="hints">{hints.filter((h) => h.includes(text)).slice(0, 12).map((h) => <option value={h} />)}</datalist>
-      {bad && <span class="trouble" role="alert">{bad}</span>}
+      <input
+        type="search"
+        aria-label="Filter"
+        list="hints"
+        placeholder={find ? "Filter by text or label=value" : "name=value"}
+        value={text}
+        aria-invalid={!!bad}
+        onInput={(e) => type(e.currentTarget.value)}
+      />
+      <datalist id="hints">
+        {hints
+          .filter((h) => h.includes(text))
+          .slice(0, 12)
+          .map((h) => (
+            <option value={h} />
+          ))}
+      </datalist>
+      {bad && (
+        <span class="trouble" role="alert">
+          {bad}
+        </span>
+      )}
     </form>
   );
 }

@@ -24,30 +24,76 @@ function routesOf(lines: string[]): number[] {
 
 function Yaml({ title, text, place }: { title: string; text: string; place: Place }) {
   const host = useRef<HTMLPreElement>(null);
-  const lines = text.trimEnd().split("\n"), routes = routesOf(lines);
+  const lines = text.trimEnd().split("\n"),
+    routes = routesOf(lines);
   const words = (place.params.get("search") ?? "").toLowerCase();
   const nameOf = (i: number) => `${title.toLowerCase()}-${i + 1}`;
-  const meant = (i: number) => place.params.get("line") === nameOf(i) || place.params.get("route") === String(routes[i]);
-  useEffect(() => void host.current?.querySelector(".meant")?.scrollIntoView({ block: "center" }), [place]);
-  const shown = lines.flatMap((line, i) => (line.toLowerCase().includes(words)
-    ? <span class={meant(i) ? "meant" : undefined}><a href={"config?line=" + nameOf(i)} tabIndex={words ? 0 : -1}>{i + 1}</a>{line}</span> : []));
-  return <><h1>{title}</h1>{shown.length ? <pre ref={host} class="yaml" tabIndex={0}>{shown}</pre> : <p class="dim">No line matches.</p>}</>;
-}
-
-export function ConfigPage({ place, session }: { place: Place; session: Session }) {
-  const live = useLive(async (signal) => ({
-    Alerts: session.alerts ? (await get<AlertmanagerStatus>("api/v2/status", signal)).config.original : "",
-    Metrics: session.metrics ? (await get1<{ yaml: string }>("status/config", signal)).data.yaml : "",
-  }), "config");
+  const meant = (i: number) =>
+    place.params.get("line") === nameOf(i) || place.params.get("route") === String(routes[i]);
+  useEffect(
+    () => void host.current?.querySelector(".meant")?.scrollIntoView({ block: "center" }),
+    [place],
+  );
+  const shown = lines.flatMap((line, i) =>
+    line.toLowerCase().includes(words) ? (
+      <span class={meant(i) ? "meant" : undefined}>
+        <a href={"config?line=" + nameOf(i)} tabIndex={words ? 0 : -1}>
+          {i + 1}
+        </a>
+        {line}
+      </span>
+    ) : (
+      []
+    ),
+  );
   return (
     <>
-      <div class="tools"><Search place={place} hint="key or value" /><span class="dim">As it is in force: with defaults, without comments and secrets.</span></div>
-      <Loaded live={live}>{(c) => Object.entries(c).map(([title, text]) => text && <Yaml title={title} text={text} place={place} />)}</Loaded>
+      <h1>{title}</h1>
+      {shown.length ? (
+        <pre ref={host} class="yaml" tabIndex={0}>
+          {shown}
+        </pre>
+      ) : (
+        <p class="dim">No line matches.</p>
+      )}
     </>
   );
 }
 
-interface Flag { name: string; value: string; default: string }
+export function ConfigPage({ place, session }: { place: Place; session: Session }) {
+  const live = useLive(
+    async (signal) => ({
+      Alerts: session.alerts
+        ? (await get<AlertmanagerStatus>("api/v2/status", signal)).config.original
+        : "",
+      Metrics: session.metrics
+        ? (await get1<{ yaml: string }>("status/config", signal)).data.yaml
+        : "",
+    }),
+    "config",
+  );
+  return (
+    <>
+      <div class="tools">
+        <Search place={place} hint="key or value" />
+        <span class="dim">As it is in force: with defaults, without comments and secrets.</span>
+      </div>
+      <Loaded live={live}>
+        {(c) =>
+          Object.entries(c).map(
+            ([title, text]) => text && <Yaml title={title} text={text} place={place} />,
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+interface Flag {
+  name: string;
+  value: string;
+  default: string;
+}
 const isChanged = (f: Flag) => f.value !== f.default;
 
 export function FlagsPage({ place }: { place: Place }) {
@@ -55,16 +101,42 @@ export function FlagsPage({ place }: { place: Place }) {
   const has = (f: Flag) => `--${f.name}=${f.value}`.toLowerCase().includes(words);
   return (
     <Loaded live={useOwn<Flag[]>("flags", 0)}>
-      {(flags) => !flags.length ? <Empty>This role does not tell its flags.</Empty> : (
-        <>
-          <div class="tools"><Search place={place} hint="name or value" /><span class="dim">{flags.filter(isChanged).length} of {flags.length} changed</span></div>
-          <table class="pairs flags"><tbody>
-            {flags.filter(has).sort((a, b) => Number(isChanged(b)) - Number(isChanged(a))).map((f) => (
-              <tr><th scope="row">--{f.name}</th><td>{isChanged(f) ? <><b>{f.value || "empty"}</b> <span class="dim">(default: {f.default || "empty"})</span></> : f.value}</td></tr>
-            ))}
-          </tbody></table>
-        </>
-      )}
+      {(flags) =>
+        !flags.length ? (
+          <Empty>This role does not tell its flags.</Empty>
+        ) : (
+          <>
+            <div class="tools">
+              <Search place={place} hint="name or value" />
+              <span class="dim">
+                {flags.filter(isChanged).length} of {flags.length} changed
+              </span>
+            </div>
+            <table class="pairs flags">
+              <tbody>
+                {flags
+                  .filter(has)
+                  .sort((a, b) => Number(isChanged(b)) - Number(isChanged(a)))
+                  .map((f) => (
+                    <tr>
+                      <th scope="row">--{f.name}</th>
+                      <td>
+                        {isChanged(f) ? (
+                          <>
+                            <b>{f.value || "empty"}</b>{" "}
+                            <span class="dim">(default: {f.default || "empty"})</span>
+                          </>
+                        ) : (
+                          f.value
+                        )}
+                      </td>
+                    </tr>
+                  ))}
+              </tbody>
+            </table>
+          </>
+        )
+      }
     </Loaded>
   );
 }

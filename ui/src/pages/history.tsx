@@ -8,31 +8,48 @@ import { clock, full, now, parseSpan } from "../time";
 import type { Event } from "../types";
 import { FilterBox } from "./alerts";
 
-const KINDS = { alert: "alerts", group: "groups", notification: "notifications", silence: "silences", cluster: "cluster" };
+const KINDS = {
+  alert: "alerts",
+  group: "groups",
+  notification: "notifications",
+  silence: "silences",
+  cluster: "cluster",
+};
 const SPANS = ["1h", "6h", "1d", "1w"];
-const WIDTH = 1000, LANES = 12, HEIGHT = 18, ROWS = 300;
+const WIDTH = 1000,
+  LANES = 12,
+  HEIGHT = 18,
+  ROWS = 300;
 
 /* Long words lose their middle, where they differ least. */
-const shortened = (text: string) => text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
+const shortened = (text: string) =>
+  text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
 
-interface Lane { name: string; fires: [number, number][]; told: { at: number; ok: boolean; text: string }[] }
+interface Lane {
+  name: string;
+  fires: [number, number][];
+  told: { at: number; ok: boolean; text: string }[];
+}
 
 /* Events come newest first. Of alerts that share a name the lane says when any of them fired. */
 function lanesOf(events: Event[], from: number, to: number): Lane[] {
   const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
   const laneOf = (name: string) => {
-    if (!lanes.has(name)) lanes.set(name, { name, fires: [], told: [], firing: new Set(), since: from });
+    if (!lanes.has(name))
+      lanes.set(name, { name, fires: [], told: [], firing: new Set(), since: from });
     return lanes.get(name)!;
   };
   for (const e of [...events].reverse()) {
     const at = Date.parse(e.at);
     if (e.kind === "notification") {
       /* The labels of a notification are those of its group, which need not include the alert name. */
-      for (const name of e.labels.alertname ? [e.labels.alertname] : e.alertNames ?? []) laneOf(name).told.push({ at, ok: e.ok, text: e.text });
+      for (const name of e.labels.alertname ? [e.labels.alertname] : (e.alertNames ?? []))
+        laneOf(name).told.push({ at, ok: e.ok, text: e.text });
       continue;
     }
     if (!e.labels.alertname) continue;
-    const lane = laneOf(e.labels.alertname), who = JSON.stringify(e.labels);
+    const lane = laneOf(e.labels.alertname),
+      who = JSON.stringify(e.labels);
     if (e.text.startsWith("fires")) {
       if (!lane.firing.size) lane.since = at;
       lane.firing.add(who);
@@ -42,7 +59,9 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
     }
   }
   for (const lane of lanes.values()) if (lane.firing.size) lane.fires.push([lane.since, to]);
-  return [...lanes.values()].sort((a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length);
+  return [...lanes.values()].sort(
+    (a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length,
+  );
 }
 
 /* What is said again and again of one thing is one row, whatever happens to others in between. */
@@ -52,22 +71,35 @@ function runsOf(events: Event[]): { e: Event; times: number; since: string }[] {
   for (const e of events) {
     const thing = e.receiver ? e.groupId + e.receiver : JSON.stringify(e.labels);
     const last = runs[lastOf.get(thing) ?? -1];
-    if (last?.e.text === e.text) last.times++, last.since = e.at;
+    if (last?.e.text === e.text) (last.times++, (last.since = e.at));
     else lastOf.set(thing, runs.push({ e, times: 1, since: e.at }) - 1);
   }
   return runs;
 }
 
-function Lanes({ events, from, to, zoom }: { events: Event[]; from: number; to: number; zoom: (from: number, to: number) => void }) {
+function Lanes({
+  events,
+  from,
+  to,
+  zoom,
+}: {
+  events: Event[];
+  from: number;
+  to: number;
+  zoom: (from: number, to: number) => void;
+}) {
   const pressed = useRef(NaN);
-  const timeAt = (e: MouseEvent) => from + ((to - from) * e.offsetX) / (e.currentTarget as Element).clientWidth;
+  const timeAt = (e: MouseEvent) =>
+    from + ((to - from) * e.offsetX) / (e.currentTarget as Element).clientWidth;
   const released = (e: MouseEvent) => {
-    const a = pressed.current, b = timeAt(e);
+    const a = pressed.current,
+      b = timeAt(e);
     pressed.current = NaN;
     if (Math.abs(a - b) > (to - from) / 200) zoom(Math.min(a, b), Math.max(a, b));
   };
   const [expanded, setExpanded] = useState(false);
-  const all = lanesOf(events, from, to), lanes = expanded ? all : all.slice(0, LANES);
+  const all = lanesOf(events, from, to),
+    lanes = expanded ? all : all.slice(0, LANES);
   const x = (at: number) => Math.max(0, Math.min(WIDTH, ((at - from) / (to - from)) * WIDTH));
   const timeline = (
     <table class="lanes" aria-hidden="true">
@@ -76,23 +108,61 @@ function Lanes({ events, from, to, zoom }: { events: Event[]; from: number; to: 
           <tr>
             <th>{l.name}</th>
             <td>
-              <svg viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" onMouseDown={(e) => (pressed.current = timeAt(e))} onMouseUp={released}>
+              <svg
+                viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
+                preserveAspectRatio="none"
+                onMouseDown={(e) => (pressed.current = timeAt(e))}
+                onMouseUp={released}
+              >
                 <rect class="idle" x={0} y={HEIGHT - 2} width={WIDTH} height={1} />
-                {l.fires.map(([a, b]) => <rect class="fires" x={x(a)} y={4} width={Math.max(2, x(b) - x(a))} height={HEIGHT - 6} />)}
-                {l.told.map((t) => <rect class={t.ok ? "sent" : "refused"} x={x(t.at) - 1} y={0} width={3} height={HEIGHT}><title>{`${clock(t.at, true)} ${t.text}`}</title></rect>)}
+                {l.fires.map(([a, b]) => (
+                  <rect
+                    class="fires"
+                    x={x(a)}
+                    y={4}
+                    width={Math.max(2, x(b) - x(a))}
+                    height={HEIGHT - 6}
+                  />
+                ))}
+                {l.told.map((t) => (
+                  <rect
+                    class={t.ok ? "sent" : "refused"}
+                    x={x(t.at) - 1}
+                    y={0}
+                    width={3}
+                    height={HEIGHT}
+                  >
+                    <title>{`${clock(t.at, true)} ${t.text}`}</title>
+                  </rect>
+                ))}
               </svg>
             </td>
           </tr>
         ))}
-        <tr class="dim"><th /><td><span>{clock(from)}</span><span>{clock((from + to) / 2)}</span><span>{clock(to)}</span></td></tr>
+        <tr class="dim">
+          <th />
+          <td>
+            <span>{clock(from)}</span>
+            <span>{clock((from + to) / 2)}</span>
+            <span>{clock(to)}</span>
+          </td>
+        </tr>
       </tbody>
-      <caption><i class="fires" /> firing <i class="sent" /> sent <i class="refused" /> failed · drag to zoom</caption>
+      <caption>
+        <i class="fires" /> firing <i class="sent" /> sent <i class="refused" /> failed · drag to
+        zoom
+      </caption>
     </table>
   );
   return (
     <>
       {timeline}
-      {all.length > lanes.length && <p class="dim">Showing {lanes.length} of {all.length} alert names. <button onClick={() => setExpanded(true)}>Show all</button></p>}
+      {all.length > lanes.length && (
+        <p class="dim">
+          Showing {lanes.length} of {all.length} alert names.{" "}
+          <button onClick={() => setExpanded(true)}>Show all</button>
+        </p>
+      )}
     </>
   );
 }
@@ -118,28 +188,80 @@ export default function HistoryPage({ place }: { place: Place }) {
   const live = useLive(load, "events?" + place.params);
   return (
     <>
-      <FilterBox matchers={filter.matchers} rest={filter.rest} set={(ms) => go(withParams(place, { filter: ms.length ? showFilter(ms) : null }))} />
+      <FilterBox
+        matchers={filter.matchers}
+        rest={filter.rest}
+        set={(ms) => go(withParams(place, { filter: ms.length ? showFilter(ms) : null }))}
+      />
       <div class="tools">
-        {Object.entries(KINDS).map(([k, name]) => <button aria-pressed={kind === k} onClick={() => go(withParams(place, { kind: kind === k ? null : k }))}>{name}</button>)}
+        {Object.entries(KINDS).map(([k, name]) => (
+          <button
+            aria-pressed={kind === k}
+            onClick={() => go(withParams(place, { kind: kind === k ? null : k }))}
+          >
+            {name}
+          </button>
+        ))}
         <span class="group" role="group" aria-label="How far back">
-          {SPANS.map((s) => <button aria-pressed={s === span && chosen && !given} onClick={() => go(withParams(place, { span: s, from: null, to: null }))}>{s}</button>)}
+          {SPANS.map((s) => (
+            <button
+              aria-pressed={s === span && chosen && !given}
+              onClick={() => go(withParams(place, { span: s, from: null, to: null }))}
+            >
+              {s}
+            </button>
+          ))}
         </span>
       </div>
       <Loaded live={live}>
-        {(d) => d.events.length ? (
-          <>
-            <Lanes events={d.events} from={chosen ? d.from : Math.max(d.from, d.to - 1.05 * Math.max(60_000, d.to - Date.parse(d.events.at(-1)!.at)))} to={d.to} zoom={(a, b) => go(withParams(place, { from: full(a), to: full(b) }))} />
-            <table class="events"><tbody>
-              {runsOf(d.events).slice(0, ROWS).map(({ e, times, since }) => (
-                <tr class={e.ok ? "" : "bad"}>
-                  <td><Time at={e.at} seconds /></td><td>{e.kind}</td>
-                  <td><Words text={shortened(e.text)} />{times > 1 && <b> {times} times since <Time at={since} seconds /></b>}</td><td class="dim">{e.node}</td>
-                </tr>
-              ))}
-            </tbody></table>
-            {(runsOf(d.events).length > ROWS || d.events.length >= Number(ask.get("limit"))) && <p class="dim">There is more: filter, or look at less time.</p>}
-          </>
-        ) : <Empty>Nothing happened that matches.</Empty>}
+        {(d) =>
+          d.events.length ? (
+            <>
+              <Lanes
+                events={d.events}
+                from={
+                  chosen
+                    ? d.from
+                    : Math.max(
+                        d.from,
+                        d.to - 1.05 * Math.max(60_000, d.to - Date.parse(d.events.at(-1)!.at)),
+                      )
+                }
+                to={d.to}
+                zoom={(a, b) => go(withParams(place, { from: full(a), to: full(b) }))}
+              />
+              <table class="events">
+                <tbody>
+                  {runsOf(d.events)
+                    .slice(0, ROWS)
+                    .map(({ e, times, since }) => (
+                      <tr class={e.ok ? "" : "bad"}>
+                        <td>
+                          <Time at={e.at} seconds />
+                        </td>
+                        <td>{e.kind}</td>
+                        <td>
+                          <Words text={shortened(e.text)} />
+                          {times > 1 && (
+                            <b>
+                              {" "}
+                              {times} times since <Time at={since} seconds />
+                            </b>
+                          )}
+                        </td>
+                        <td class="dim">{e.node}</td>
+                      </tr>
+                    ))}
+                </tbody>
+              </table>
+              {(runsOf(d.events).length > ROWS || d.events.length >= Number(ask.get("limit"))) && (
+                <p class="dim">There is more: filter, or look at less time.</p>
+              )}
+            </>
+          ) : (
+            <Empty>Nothing happened that matches.</Empty>
+          )
+        }
       </Loaded>
     </>
   );

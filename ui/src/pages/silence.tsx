@@ -2,7 +2,15 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, send, useChange, useLive, useOwn } from "../api";
 import { remember, remembered } from "../author";
-import { eitherValue, filterOf, filterParams, operator, parseFilter, showFilter, showMatcher } from "../matchers";
+import {
+  eitherValue,
+  filterOf,
+  filterParams,
+  operator,
+  parseFilter,
+  showFilter,
+  showMatcher,
+} from "../matchers";
 import { Copy, Empty, Loaded, Paged, Search, Text, Time, Trouble, alertsCount } from "../parts";
 import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
 import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
@@ -16,8 +24,18 @@ const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
 const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
   `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment || NO_COMMENT)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
 
-export function SilenceForm({ start, rest = "", session, old, done }: {
-  start: { matchers: Matcher[]; comment?: string; duration?: string; author?: string }; rest?: string; session: Session; old?: Silence; done: (id: string) => void;
+export function SilenceForm({
+  start,
+  rest = "",
+  session,
+  old,
+  done,
+}: {
+  start: { matchers: Matcher[]; comment?: string; duration?: string; author?: string };
+  rest?: string;
+  session: Session;
+  old?: Silence;
+  done: (id: string) => void;
 }) {
   const [matchers, setMatchers] = useState(start.matchers.map((m) => ({ ...m, used: true })));
   const [text, type] = useState(rest);
@@ -32,10 +50,16 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
   const key = JSON.stringify(used);
   const all = useOwn<{ routes: { all: number }[] }>("routes", 0).data?.routes[0].all ?? Infinity;
   const ms = parseSpan(duration);
-  const [later, postpone] = useState(old?.status.state === "pending" ? Date.parse(old.startsAt) : 0);
+  const [later, postpone] = useState(
+    old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
+  );
   const [act, refusal] = useChange();
   /* An edit that leaves the times alone keeps them. */
-  const sameEnd = old && old.status.state !== "expired" && duration === firstDuration && (old.status.state === "active" || later === Date.parse(old.startsAt));
+  const sameEnd =
+    old &&
+    old.status.state !== "expired" &&
+    duration === firstDuration &&
+    (old.status.state === "active" || later === Date.parse(old.startsAt));
   const end = () => (sameEnd ? Date.parse(old.endsAt) : Math.max(later, now()) + (ms ?? 0));
 
   useEffect(() => {
@@ -43,7 +67,10 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
     const timer = setTimeout(() => {
       if (!used.length) return preview(null);
       const ask = filterParams(used);
-      get<Match>("api/v2/tocsin/match?" + ask, abort.signal).then(preview, (e: Error) => abort.signal.aborted || preview(e));
+      get<Match>("api/v2/tocsin/match?" + ask, abort.signal).then(
+        preview,
+        (e: Error) => abort.signal.aborted || preview(e),
+      );
     }, 120);
     return () => {
       clearTimeout(timer);
@@ -63,63 +90,165 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
     if (ms === null || ms <= 0) return fail("how long? 30m, 2h, 1d");
     fail("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
-      id: old?.id, matchers: used, createdBy: author, comment: comment || NO_COMMENT,
+      id: old?.id,
+      matchers: used,
+      createdBy: author,
+      comment: comment || NO_COMMENT,
       annotations: old?.annotations,
-      startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000), endsAt: full(end()),
+      startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000),
+      endsAt: full(end()),
     });
     if (!session.user && author !== old?.createdBy) remember(author);
     done(silenceID);
   };
   return (
-    <form class="silence" onSubmit={(e) => { e.preventDefault(); act(save); }}>
+    <form
+      class="silence"
+      onSubmit={(e) => {
+        e.preventDefault();
+        act(save);
+      }}
+    >
       <div aria-live="polite" class="preview">
-        {muted instanceof Error ? <span class="dim">no preview: {muted.message}</span> : muted && (
-          <>
-            <b class={muted.count ? "" : "trouble"}>{muted.count ? `Mutes now: ${alertsCount(muted.count)}` : "Mutes nothing now"}</b>
-            {muted.already > 0 && <span class="dim"> + {muted.already} that are silenced already</span>}
-            {!used.some((m) => m.isEqual && !m.isRegex) && <b class="trouble"> · Broad: no label is matched exactly</b>}
-            {muted.groups.length > 1 && muted.count > all / 2 && <b class="trouble"> · Broad: more than half of all that fires</b>}
-            {muted.groups.slice(0, 5).map((g) => <span class="dim"> · {g.name} {g.count}</span>)}
-          </>
+        {muted instanceof Error ? (
+          <span class="dim">no preview: {muted.message}</span>
+        ) : (
+          muted && (
+            <>
+              <b class={muted.count ? "" : "trouble"}>
+                {muted.count ? `Mutes now: ${alertsCount(muted.count)}` : "Mutes nothing now"}
+              </b>
+              {muted.already > 0 && (
+                <span class="dim"> + {muted.already} that are silenced already</span>
+              )}
+              {!used.some((m) => m.isEqual && !m.isRegex) && (
+                <b class="trouble"> · Broad: no label is matched exactly</b>
+              )}
+              {muted.groups.length > 1 && muted.count > all / 2 && (
+                <b class="trouble"> · Broad: more than half of all that fires</b>
+              )}
+              {muted.groups.slice(0, 5).map((g) => (
+                <span class="dim">
+                  {" "}
+                  · {g.name} {g.count}
+                </span>
+              ))}
+            </>
+          )
         )}
       </div>
       <fieldset>
         <legend>Labels</legend>
         {matchers.map((m, i) => (
           <label class="matcher">
-            <input type="checkbox" checked={m.used} onChange={() => setMatchers(matchers.map((x, k) => (k === i ? { ...x, used: !x.used } : x)))} />
+            <input
+              type="checkbox"
+              checked={m.used}
+              onChange={() =>
+                setMatchers(matchers.map((x, k) => (k === i ? { ...x, used: !x.used } : x)))
+              }
+            />
             {m.name} <span class="op">{operator(m)}</span> <b>{m.value}</b>
             {m.isRegex && <span class="dim"> matches the whole value</span>}
           </label>
         ))}
-        {used.filter((m) => !ticked.includes(m)).map((m) => <span class="dim">together: <code>{showMatcher(m)}</code></span>)}
+        {used
+          .filter((m) => !ticked.includes(m))
+          .map((m) => (
+            <span class="dim">
+              together: <code>{showMatcher(m)}</code>
+            </span>
+          ))}
         <span class="add">
-          <input aria-label="Another matcher" placeholder={'name="value", name=~"regex"'} value={text} onInput={(e) => type(e.currentTarget.value)}
-            onKeyDown={(e) => { if (e.key === "Enter") { e.preventDefault(); addTyped(); } }} />
-          <button type="button" onClick={addTyped}>Add</button>
+          <input
+            aria-label="Another matcher"
+            placeholder={'name="value", name=~"regex"'}
+            value={text}
+            onInput={(e) => type(e.currentTarget.value)}
+            onKeyDown={(e) => {
+              if (e.key === "Enter") {
+                e.preventDefault();
+                addTyped();
+              }
+            }}
+          />
+          <button type="button" onClick={addTyped}>
+            Add
+          </button>
         </span>
       </fieldset>
       <fieldset>
         <legend>For</legend>
-        {DURATIONS.map((d) => <button type="button" aria-pressed={d === duration} onClick={() => last(d)}>{d}</button>)}
-        <input aria-label="Duration" size={6} value={duration} aria-invalid={ms === null} onInput={(e) => last(e.currentTarget.value)} />
+        {DURATIONS.map((d) => (
+          <button type="button" aria-pressed={d === duration} onClick={() => last(d)}>
+            {d}
+          </button>
+        ))}
+        <input
+          aria-label="Duration"
+          size={6}
+          value={duration}
+          aria-invalid={ms === null}
+          onInput={(e) => last(e.currentTarget.value)}
+        />
         {ms !== null && <span class="dim">until {clock(end())}</span>}
-        {old?.status.state !== "active" && (later
-          ? <label>from <input type="datetime-local" required defaultValue={toField(later)} onInput={(e) => postpone(fromField(e.currentTarget.value) || later)} /></label>
-          : <button type="button" onClick={() => postpone(now() + 3600e3)}>Start later</button>)}
+        {old?.status.state !== "active" &&
+          (later ? (
+            <label>
+              from{" "}
+              <input
+                type="datetime-local"
+                required
+                defaultValue={toField(later)}
+                onInput={(e) => postpone(fromField(e.currentTarget.value) || later)}
+              />
+            </label>
+          ) : (
+            <button type="button" onClick={() => postpone(now() + 3600e3)}>
+              Start later
+            </button>
+          ))}
       </fieldset>
-      <label class="field">By <input required value={author} readOnly={!!session.user} onInput={(e) => by(e.currentTarget.value)} autocomplete="username" /></label>
-      <label class="field wide">Comment <input value={comment} onInput={(e) => say(e.currentTarget.value)} placeholder="what is being done, ticket" /></label>
+      <label class="field">
+        By{" "}
+        <input
+          required
+          value={author}
+          readOnly={!!session.user}
+          onInput={(e) => by(e.currentTarget.value)}
+          autocomplete="username"
+        />
+      </label>
+      <label class="field wide">
+        Comment{" "}
+        <input
+          value={comment}
+          onInput={(e) => say(e.currentTarget.value)}
+          placeholder="what is being done, ticket"
+        />
+      </label>
       <Trouble text={error || refusal} />
       <div class="actions">
-        <button class="primary" disabled={!used.length}>{old && old.status.state !== "expired" ? "Save" : "Silence"}</button>
+        <button class="primary" disabled={!used.length}>
+          {old && old.status.state !== "expired" ? "Save" : "Silence"}
+        </button>
         <Copy text={commandOf(used, duration, comment, later)}>Copy as a command</Copy>
       </div>
     </form>
   );
 }
 
-export function SilenceSheet({ matchers, session, close, done }: { matchers: Matcher[]; session: Session; close: () => void; done: () => void }) {
+export function SilenceSheet({
+  matchers,
+  session,
+  close,
+  done,
+}: {
+  matchers: Matcher[];
+  session: Session;
+  close: () => void;
+  done: () => void;
+}) {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => {
     dialog.current?.showModal();
@@ -128,8 +257,20 @@ export function SilenceSheet({ matchers, session, close, done }: { matchers: Mat
   }, []);
   return (
     <dialog ref={dialog} onClose={close} aria-label="Silence">
-      <h2>Silence <button class="close" aria-label="Close" onClick={close}>✕</button></h2>
-      <SilenceForm start={{ matchers }} session={session} done={() => { done(); close(); }} />
+      <h2>
+        Silence{" "}
+        <button class="close" aria-label="Close" onClick={close}>
+          ✕
+        </button>
+      </h2>
+      <SilenceForm
+        start={{ matchers }}
+        session={session}
+        done={() => {
+          done();
+          close();
+        }}
+      />
     </dialog>
   );
 }
@@ -140,32 +281,76 @@ export function NewSilencePage({ place, session }: { place: Place; session: Sess
   return (
     <section class="card">
       <h1>New silence</h1>
-      <SilenceForm key={place.query} session={session} rest={f.rest} done={(id) => go(`#/silences/${id}`)}
-        start={{ matchers: f.matchers, comment: p.get("comment") ?? undefined, duration: p.get("duration") ?? undefined, author: p.get("author") ?? undefined }} />
+      <SilenceForm
+        key={place.query}
+        session={session}
+        rest={f.rest}
+        done={(id) => go(`#/silences/${id}`)}
+        start={{
+          matchers: f.matchers,
+          comment: p.get("comment") ?? undefined,
+          duration: p.get("duration") ?? undefined,
+          author: p.get("author") ?? undefined,
+        }}
+      />
     </section>
   );
 }
 
-export function SilencePage({ place, session, edit }: { place: Place; session: Session; edit?: boolean }) {
+export function SilencePage({
+  place,
+  session,
+  edit,
+}: {
+  place: Place;
+  session: Session;
+  edit?: boolean;
+}) {
   const id = place.arg;
-  const live = useLive((signal) => get<Silence>(`api/v2/silence/${encodeURIComponent(id)}`, signal), "silence " + id, edit ? 0 : undefined);
+  const live = useLive(
+    (signal) => get<Silence>(`api/v2/silence/${encodeURIComponent(id)}`, signal),
+    "silence " + id,
+    edit ? 0 : undefined,
+  );
   return (
     <Loaded live={live}>
-      {(s) => isAck(s) ? <AckDetails silence={s} again={live.again} /> : edit ? (
-        <section class="card">
-          <h1>Edit silence</h1>
-          <SilenceForm start={{ matchers: s.matchers, duration: leftOf(s) }} old={s} session={session} done={(saved) => go(`#/silences/${saved}`)} />
-        </section>
-      ) : (
-        <article class="card">
-          <h1>Silence <span class="dim">{s.status.state}</span></h1>
-          <p class="labels">{s.matchers.map((m) => <span class="label">{showMatcher(m)}</span>)}</p>
-          <p><Text text={s.comment} /></p>
-          <p>by {s.createdBy}, from <Time at={s.startsAt} /> until <Time at={s.endsAt} /> ({relative(s.endsAt)})</p>
-          <Actions s={s} again={live.again} />
-          <p><a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>What it mutes</a></p>
-        </article>
-      )}
+      {(s) =>
+        isAck(s) ? (
+          <AckDetails silence={s} again={live.again} />
+        ) : edit ? (
+          <section class="card">
+            <h1>Edit silence</h1>
+            <SilenceForm
+              start={{ matchers: s.matchers, duration: leftOf(s) }}
+              old={s}
+              session={session}
+              done={(saved) => go(`#/silences/${saved}`)}
+            />
+          </section>
+        ) : (
+          <article class="card">
+            <h1>
+              Silence <span class="dim">{s.status.state}</span>
+            </h1>
+            <p class="labels">
+              {s.matchers.map((m) => (
+                <span class="label">{showMatcher(m)}</span>
+              ))}
+            </p>
+            <p>
+              <Text text={s.comment} />
+            </p>
+            <p>
+              by {s.createdBy}, from <Time at={s.startsAt} /> until <Time at={s.endsAt} /> (
+              {relative(s.endsAt)})
+            </p>
+            <Actions s={s} again={live.again} />
+            <p>
+              <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>What it mutes</a>
+            </p>
+          </article>
+        )
+      }
     </Loaded>
   );
 }
@@ -184,9 +369,14 @@ async function expire(silences: Silence[]): Promise<void> {
 /* What is shown may be old, and posting a silence that is over makes a new one. */
 async function extend({ id }: Silence, ms: number): Promise<void> {
   const s = await get<Silence>(`api/v2/silence/${id}`);
-  if (s.status.state === "expired") throw new Error("not extended: the silence has ended meanwhile");
-  const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences",
-    { ...s, status: undefined, updatedAt: undefined, endsAt: full(Date.parse(s.endsAt) + ms) });
+  if (s.status.state === "expired")
+    throw new Error("not extended: the silence has ended meanwhile");
+  const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
+    ...s,
+    status: undefined,
+    updatedAt: undefined,
+    endsAt: full(Date.parse(s.endsAt) + ms),
+  });
   if (silenceID !== id) go(`#/silences/${silenceID}`);
 }
 
@@ -197,7 +387,16 @@ function Actions({ s, again }: { s: Silence; again: () => void }) {
     <span class="actions">
       {!over && <button onClick={() => act(() => extend(s, 3600e3))}>+1h</button>}
       {!over && <button onClick={() => act(() => extend(s, 86400e3))}>+1d</button>}
-      <a class="button" href={over ? `#/silences/new?filter=${encodeURIComponent(showFilter(s.matchers))}&comment=${encodeURIComponent(s.comment)}` : `#/silences/${s.id}/edit`}>{over ? "Again" : "Edit"}</a>
+      <a
+        class="button"
+        href={
+          over
+            ? `#/silences/new?filter=${encodeURIComponent(showFilter(s.matchers))}&comment=${encodeURIComponent(s.comment)}`
+            : `#/silences/${s.id}/edit`
+        }
+      >
+        {over ? "Again" : "Edit"}
+      </a>
       {!over && <button onClick={() => act(() => expire([s]))}>End</button>}
       <Trouble text={error} />
     </span>
@@ -205,38 +404,67 @@ function Actions({ s, again }: { s: Silence; again: () => void }) {
 }
 
 export function SilencesPage({ place, session }: { place: Place; session: Session }) {
-  const me = session.user ?? remembered(), author = place.params.get("author");
+  const me = session.user ?? remembered(),
+    author = place.params.get("author");
   const filter = filterOf(place.query);
   const words = (place.params.get("words") ?? "").toLowerCase();
   const state = place.params.get("state") ?? "active";
   const params = filterParams(filter.matchers);
-  const live = useLive(async (signal) => (await get<Silence[]>("api/v2/silences?" + params, signal)).filter((s) => !isAck(s)), "silences?" + params);
-  const has = (s: Silence) => !words || `${s.createdBy} ${s.comment} ${showFilter(s.matchers)}`.toLowerCase().includes(words);
-  const some = (live.data ?? []).filter((s) => s.status.state === state && has(s) && (!author || s.createdBy === author)).sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
+  const live = useLive(
+    async (signal) =>
+      (await get<Silence[]>("api/v2/silences?" + params, signal)).filter((s) => !isAck(s)),
+    "silences?" + params,
+  );
+  const has = (s: Silence) =>
+    !words || `${s.createdBy} ${s.comment} ${showFilter(s.matchers)}`.toLowerCase().includes(words);
+  const some = (live.data ?? [])
+    .filter((s) => s.status.state === state && has(s) && (!author || s.createdBy === author))
+    .sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
   const mutes = useOwn<Mutes>("mutes", undefined, String(some.length)).data;
   const [marks, mark] = useState<string[]>([]);
   const marked = some.filter((s) => marks.includes(s.id));
   const [act, error] = useChange(live.again);
-  const extendMarked = () => act(async () => {
-    for (const s of marked) await extend(s, 3600e3);
-  });
+  const extendMarked = () =>
+    act(async () => {
+      for (const s of marked) await extend(s, 3600e3);
+    });
   return (
     <>
       <div class="tools">
         {["active", "pending", "expired"].map((st) => (
-          <button aria-pressed={st === state} onClick={() => go(withParams(place, { state: st }))}>{st} {live.data?.filter((s) => s.status.state === st).length ?? "–"}</button>
+          <button aria-pressed={st === state} onClick={() => go(withParams(place, { state: st }))}>
+            {st} {live.data?.filter((s) => s.status.state === st).length ?? "–"}
+          </button>
         ))}
         <Search place={place} hint="author, comment, label" name="words" />
-        {(author || me) && <button aria-pressed={!!author} onClick={() => go(withParams(place, { author: author ? null : me }))}>by {author || me}</button>}
-        {state !== "expired" && some.length > 0 &&
-          <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>{marked.length ? `Unmark ${marked.length}` : `Mark all ${some.length}`}</button>}
-        <a class="button primary" href="#/silences/new">New silence</a>
+        {(author || me) && (
+          <button
+            aria-pressed={!!author}
+            onClick={() => go(withParams(place, { author: author ? null : me }))}
+          >
+            by {author || me}
+          </button>
+        )}
+        {state !== "expired" && some.length > 0 && (
+          <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>
+            {marked.length ? `Unmark ${marked.length}` : `Mark all ${some.length}`}
+          </button>
+        )}
+        <a class="button primary" href="#/silences/new">
+          New silence
+        </a>
       </div>
       {state !== "expired" && marked.length > 0 && (
         <div class="tools">
           <button onClick={extendMarked}>Extend by 1h</button>
           <button onClick={() => act(() => expire(marked))}>End {marked.length}</button>
-          <Copy text={marked.map((s) => commandOf(s.matchers, leftOf(s), s.comment, Date.parse(s.startsAt))).join("\n")}>Copy as commands</Copy>
+          <Copy
+            text={marked
+              .map((s) => commandOf(s.matchers, leftOf(s), s.comment, Date.parse(s.startsAt)))
+              .join("\n")}
+          >
+            Copy as commands
+          </Copy>
         </div>
       )}
       <Trouble text={error} />
@@ -248,21 +476,64 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                 {(s) => (
                   <li class="row" key={s.id}>
                     <div class="head">
-                      {state !== "expired" && <input type="checkbox" class="name" data-key="x" aria-label={`Mark ${showFilter(s.matchers)}`} checked={marks.includes(s.id)}
-                        onChange={() => mark(marks.includes(s.id) ? marks.filter((id) => id !== s.id) : [...marks, s.id])} />}
-                      <span class="when">{state === "pending" ? <>starts <Time at={s.startsAt} ago /></>
-                        : <>{state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago /></>}</span>
-                      <a class="labels" href={`#/silences/${s.id}`}>{[...s.matchers].sort((a, b) => a.name.localeCompare(b.name)).map((m) => <span class="label">{showMatcher(m)}</span>)}</a>
+                      {state !== "expired" && (
+                        <input
+                          type="checkbox"
+                          class="name"
+                          data-key="x"
+                          aria-label={`Mark ${showFilter(s.matchers)}`}
+                          checked={marks.includes(s.id)}
+                          onChange={() =>
+                            mark(
+                              marks.includes(s.id)
+                                ? marks.filter((id) => id !== s.id)
+                                : [...marks, s.id],
+                            )
+                          }
+                        />
+                      )}
+                      <span class="when">
+                        {state === "pending" ? (
+                          <>
+                            starts <Time at={s.startsAt} ago />
+                          </>
+                        ) : (
+                          <>
+                            {state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago />
+                          </>
+                        )}
+                      </span>
+                      <a class="labels" href={`#/silences/${s.id}`}>
+                        {[...s.matchers]
+                          .sort((a, b) => a.name.localeCompare(b.name))
+                          .map((m) => (
+                            <span class="label">{showMatcher(m)}</span>
+                          ))}
+                      </a>
                       <span class="dim">{s.createdBy}</span>
-                      {state === "active" && mutes && (mutes[s.id] ? <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>mutes {alertsCount(mutes[s.id]!)}</a> : <span class="warn">mutes nothing now</span>)}
+                      {state === "active" &&
+                        mutes &&
+                        (mutes[s.id] ? (
+                          <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>
+                            mutes {alertsCount(mutes[s.id]!)}
+                          </a>
+                        ) : (
+                          <span class="warn">mutes nothing now</span>
+                        ))}
                     </div>
                     <Actions s={s} again={live.again} />
-                    <div class="summary"><Text text={s.comment} /></div>
+                    <div class="summary">
+                      <Text text={s.comment} />
+                    </div>
                   </li>
                 )}
               </Paged>
             </ul>
-          ) : <Empty>No {state} silences{words || author || filter.matchers.length ? " that match" : ""}.</Empty>;
+          ) : (
+            <Empty>
+              No {state} silences{words || author || filter.matchers.length ? " that match" : ""}.
+            </Empty>
+          );
         }}
       </Loaded>
     </>

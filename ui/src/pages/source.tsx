@@ -14,23 +14,46 @@ export type IsLocal = (alert: Alert) => boolean;
 
 const generatorParams = (alert: Alert) => new URLSearchParams(alert.generatorURL?.split("?")[1]);
 const expressionOf = (alert: Alert) => generatorParams(alert).get("g0.expr");
-const pointsHere = (alert: Alert) => alert.generatorURL?.split("?")[0].replace(/[^/]*$/, "") === new URL(".", location.href).href;
+const pointsHere = (alert: Alert) =>
+  alert.generatorURL?.split("?")[0].replace(/[^/]*$/, "") === new URL(".", location.href).href;
 
 /* Returns a function that reports whether the expression of one of `alerts` can be evaluated here. */
 export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
-  const names = [...new Set(alerts.filter((a) => expressionOf(a) && !pointsHere(a)).map((a) => a.labels.alertname))].sort();
-  const path = "rules?type=alert&exclude_alerts=true&" + new URLSearchParams(names.slice(0, RULE_NAMES_MAX).map((name) => ["rule_name[]", name]));
-  const live = useLive(session.metrics && names.length ? (signal) => get1<{ groups: RuleGroup[] }>(path, signal) : null, path, 60_000);
-  const rules = live.data?.data.groups.flatMap((group) => group.rules).filter((rule) => rule.state !== "inactive") ?? [];
-  return (alert) => session.metrics &&
-    (pointsHere(alert) || rules.some((rule) => rule.name === alert.labels.alertname && rule.query === expressionOf(alert)));
+  const names = [
+    ...new Set(
+      alerts.filter((a) => expressionOf(a) && !pointsHere(a)).map((a) => a.labels.alertname),
+    ),
+  ].sort();
+  const path =
+    "rules?type=alert&exclude_alerts=true&" +
+    new URLSearchParams(names.slice(0, RULE_NAMES_MAX).map((name) => ["rule_name[]", name]));
+  const live = useLive(
+    session.metrics && names.length
+      ? (signal) => get1<{ groups: RuleGroup[] }>(path, signal)
+      : null,
+    path,
+    60_000,
+  );
+  const rules =
+    live.data?.data.groups
+      .flatMap((group) => group.rules)
+      .filter((rule) => rule.state !== "inactive") ?? [];
+  return (alert) =>
+    session.metrics &&
+    (pointsHere(alert) ||
+      rules.some(
+        (rule) => rule.name === alert.labels.alertname && rule.query === expressionOf(alert),
+      ));
 }
 
 /* Draws the expression that all of `alerts` share. Draws nothing if they differ or the data is on another server. */
 export function AlertGraph({ alerts, isLocal }: { alerts: Alert[]; isLocal: IsLocal }) {
   const expression = alerts.length ? expressionOf(alerts[0]) : null;
-  if (!expression || !alerts.every((a) => expressionOf(a) === expression && isLocal(a))) return null;
-  return <Graph expression={expression} fired={Math.min(...alerts.map((a) => Date.parse(a.startsAt)))} />;
+  if (!expression || !alerts.every((a) => expressionOf(a) === expression && isLocal(a)))
+    return null;
+  return (
+    <Graph expression={expression} fired={Math.min(...alerts.map((a) => Date.parse(a.startsAt)))} />
+  );
 }
 
 /* Links to the alert's source. An expression opens as a graph around the time at which the alert started. */
@@ -38,9 +61,14 @@ export function SourceLink({ alert, isLocal }: { alert: Alert; isLocal: IsLocal 
   if (!alert.generatorURL?.startsWith("http")) return null;
   if (!expressionOf(alert)) return <Outside href={alert.generatorURL}>Source</Outside>;
 
-  const params = generatorParams(alert), end = Date.parse(alert.startsAt) + 3600e3;
+  const params = generatorParams(alert),
+    end = Date.parse(alert.startsAt) + 3600e3;
   params.set("g0.tab", "0");
   params.set("g0.range_input", "2h");
   if (end < now()) params.set("g0.end_input", full(end).slice(0, 19).replace("T", " "));
-  return isLocal(alert) ? <a href={"query?" + params}>Graph</a> : <Outside href={`${alert.generatorURL.split("?")[0]}?${params}`}>Graph</Outside>;
+  return isLocal(alert) ? (
+    <a href={"query?" + params}>Graph</a>
+  ) : (
+    <Outside href={`${alert.generatorURL.split("?")[0]}?${params}`}>Graph</Outside>
+  );
 }

@@ -6,8 +6,22 @@ import { span } from "../time";
 import type { AlertmanagerStatus, Cluster, Event, Matcher, Replica, Session } from "../types";
 
 export function StatusTabs({ session, current }: { session: Session; current: string }) {
-  const tabs = { Status: "status", Configuration: "config", Flags: "flags", ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }), "Own metrics": "metrics" };
-  return <div class="tabs">{Object.entries(tabs).map(([title, href]) => <a href={href} aria-current={title === current ? "page" : undefined}>{title}</a>)}</div>;
+  const tabs = {
+    Status: "status",
+    Configuration: "config",
+    Flags: "flags",
+    ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }),
+    "Own metrics": "metrics",
+  };
+  return (
+    <div class="tabs">
+      {Object.entries(tabs).map(([title, href]) => (
+        <a href={href} aria-current={title === current ? "page" : undefined}>
+          {title}
+        </a>
+      ))}
+    </div>
+  );
 }
 
 export function StatusPage({ session }: { session: Session }) {
@@ -29,12 +43,37 @@ function Replicas() {
       <Loaded live={live}>
         {(c) => (
           <>
-            <p>{c.status === "disabled" ? "This one stands alone: --cluster.listen-address is empty." : c.agree ? `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
-              : <span class="trouble">{c.replicas.filter((r) => r.troubles.length).length} of {c.replicas.length} replicas differ or do not answer.</span>}</p>
+            <p>
+              {c.status === "disabled" ? (
+                "This one stands alone: --cluster.listen-address is empty."
+              ) : c.agree ? (
+                `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
+              ) : (
+                <span class="trouble">
+                  {c.replicas.filter((r) => r.troubles.length).length} of {c.replicas.length}{" "}
+                  replicas differ or do not answer.
+                </span>
+              )}
+            </p>
             <div class="scroll" tabIndex={0}>
               <table class="replicas">
-                <thead><tr><th>replica</th><th>known as</th><th>version</th><th>configuration</th><th>silences</th><th>alerts</th><th>clock</th><th>heard</th></tr></thead>
-                <tbody>{c.replicas.map((r) => <ReplicaRow r={r} />)}</tbody>
+                <thead>
+                  <tr>
+                    <th>replica</th>
+                    <th>known as</th>
+                    <th>version</th>
+                    <th>configuration</th>
+                    <th>silences</th>
+                    <th>alerts</th>
+                    <th>clock</th>
+                    <th>heard</th>
+                  </tr>
+                </thead>
+                <tbody>
+                  {c.replicas.map((r) => (
+                    <ReplicaRow r={r} />
+                  ))}
+                </tbody>
               </table>
             </div>
           </>
@@ -44,39 +83,78 @@ function Replicas() {
   );
 }
 /* Without --cluster.peer-name a name is 26 random letters, new at every start: the address says more. */
-export const replicaName = (r: Replica) => (/^[\dA-Z]{26}$/.test(r.name) ? r.address : r.name || "this replica");
+export const replicaName = (r: Replica) =>
+  /^[\dA-Z]{26}$/.test(r.name) ? r.address : r.name || "this replica";
 
 function ReplicaRow({ r }: { r: Replica }) {
   const clock = r.clockMilliseconds ?? 0;
   return (
     <tr>
-      <td><span class={`health ${r.troubles.length ? "down" : "up"}`} aria-hidden="true">{r.troubles.length ? "✖" : "●"}</span> <b>{replicaName(r)}</b>{r.self && r.name && " (this one)"}
-        {r.troubles.length > 0 && <div class="trouble">{r.troubles.join(", ")}</div>}</td>
+      <td>
+        <span class={`health ${r.troubles.length ? "down" : "up"}`} aria-hidden="true">
+          {r.troubles.length ? "✖" : "●"}
+        </span>{" "}
+        <b>{replicaName(r)}</b>
+        {r.self && r.name && " (this one)"}
+        {r.troubles.length > 0 && <div class="trouble">{r.troubles.join(", ")}</div>}
+      </td>
       <td>{replicaName(r) === r.address ? r.name : r.address}</td>
       {r.version ? (
-        <><td>{r.version}</td><td><code>{r.configuration?.slice(-6)}</code></td><td>{r.silences}</td><td>{r.alerts}</td>
-          <td>{Math.abs(clock) < 100 ? "±0" : `${clock > 0 ? "+" : "−"}${span(Math.abs(clock))}`}</td><td>{r.self ? "now" : `${span(r.heardMilliseconds ?? 0)} ago`}</td></>
-      ) : <td colSpan={6} class="dim">an Alertmanager, which tells nothing of itself</td>}
+        <>
+          <td>{r.version}</td>
+          <td>
+            <code>{r.configuration?.slice(-6)}</code>
+          </td>
+          <td>{r.silences}</td>
+          <td>{r.alerts}</td>
+          <td>
+            {Math.abs(clock) < 100 ? "±0" : `${clock > 0 ? "+" : "−"}${span(Math.abs(clock))}`}
+          </td>
+          <td>{r.self ? "now" : `${span(r.heardMilliseconds ?? 0)} ago`}</td>
+        </>
+      ) : (
+        <td colSpan={6} class="dim">
+          an Alertmanager, which tells nothing of itself
+        </td>
+      )}
     </tr>
   );
 }
 
 /* How the last attempt of each integration went, whichever replica made it. */
 function Receivers() {
-  const live = useLive((signal) => get<{ events: Event[] }>("api/v2/tocsin/events?kind=notification&latest=true&limit=1000", signal), "receivers", 30_000);
+  const live = useLive(
+    (signal) =>
+      get<{ events: Event[] }>(
+        "api/v2/tocsin/events?kind=notification&latest=true&limit=1000",
+        signal,
+      ),
+    "receivers",
+    30_000,
+  );
   const last = new Map<string, Event>();
-  for (const e of live.data?.events ?? []) if (e.receiver && !last.has(e.receiver)) last.set(e.receiver, e);
+  for (const e of live.data?.events ?? [])
+    if (e.receiver && !last.has(e.receiver)) last.set(e.receiver, e);
   return (
     <section class="card">
       <h1>Receivers</h1>
       <Loaded live={live}>
-        {() => last.size === 0 ? <p class="dim">Nobody was told anything yet.</p> : (
-          <ul class="plain">
-            {[...last].sort(([, a], [, b]) => Number(a.ok) - Number(b.ok)).map(([name, e]) => (
-              <li class={e.ok ? "" : "trouble"}><span aria-hidden="true">{e.ok ? "✓" : "✖"}</span> <b>{name}</b> <Time at={e.at} /> {e.error}</li>
-            ))}
-          </ul>
-        )}
+        {() =>
+          last.size === 0 ? (
+            <p class="dim">Nobody was told anything yet.</p>
+          ) : (
+            <ul class="plain">
+              {[...last]
+                .sort(([, a], [, b]) => Number(a.ok) - Number(b.ok))
+                .map(([name, e]) => (
+                  <li class={e.ok ? "" : "trouble"}>
+                    <span aria-hidden="true">{e.ok ? "✓" : "✖"}</span> <b>{name}</b>{" "}
+                    <Time at={e.at} /> {e.error}
+                  </li>
+                ))}
+            </ul>
+          )
+        }
       </Loaded>
     </section>
   );
@@ -89,7 +167,9 @@ function Alerting() {
       <h1>This replica</h1>
       <Loaded live={live}>
         {(s) => (
-          <p>Up since <Time at={s.uptime} />, speaks Alertmanager {s.versionInfo.version}.</p>
+          <p>
+            Up since <Time at={s.uptime} />, speaks Alertmanager {s.versionInfo.version}.
+          </p>
         )}
       </Loaded>
     </section>
@@ -97,8 +177,13 @@ function Alerting() {
 }
 
 function Server() {
-  const live = useLive(async (signal) => ({ ...(await get1<Record<string, unknown>>("status/runtimeinfo", signal)).data,
-    ...(await get1<Record<string, unknown>>("status/buildinfo", signal)).data }), "runtime");
+  const live = useLive(
+    async (signal) => ({
+      ...(await get1<Record<string, unknown>>("status/runtimeinfo", signal)).data,
+      ...(await get1<Record<string, unknown>>("status/buildinfo", signal)).data,
+    }),
+    "runtime",
+  );
   return (
     <section class="card">
       <h1>Storage and runtime</h1>
@@ -108,20 +193,58 @@ function Server() {
 }
 /* The API also has what only Go could fill. */
 const FACTS = {
-  version: "speaks Prometheus", revision: "revision", hostname: "host", CWD: "working directory", startTime: "up since", lastConfigTime: "configuration loaded",
-  reloadConfigSuccess: "last reload went well", storageRetention: "retention", corruptionCount: "damage found in the log",
+  version: "speaks Prometheus",
+  revision: "revision",
+  hostname: "host",
+  CWD: "working directory",
+  startTime: "up since",
+  lastConfigTime: "configuration loaded",
+  reloadConfigSuccess: "last reload went well",
+  storageRetention: "retention",
+  corruptionCount: "damage found in the log",
 };
 const Facts = ({ of }: { of: Record<string, unknown> }) => (
-  <table class="pairs"><tbody>
-    {Object.entries(FACTS).filter(([k]) => (of[k] ?? "") !== "").map(([k, name]) =>
-      <tr><th scope="row">{name}</th><td>{of[k] === true ? "yes" : of[k] === false ? <b class="trouble">no</b> : <Words text={String(of[k])} />}</td></tr>)}
-  </tbody></table>
+  <table class="pairs">
+    <tbody>
+      {Object.entries(FACTS)
+        .filter(([k]) => (of[k] ?? "") !== "")
+        .map(([k, name]) => (
+          <tr>
+            <th scope="row">{name}</th>
+            <td>
+              {of[k] === true ? (
+                "yes"
+              ) : of[k] === false ? (
+                <b class="trouble">no</b>
+              ) : (
+                <Words text={String(of[k])} />
+              )}
+            </td>
+          </tr>
+        ))}
+    </tbody>
+  </table>
 );
 
-interface Stat { name: string; value: number }
-interface Tsdb { headStats: { numSeries: number; numLabelPairs: number; chunkCount: number; minTime: number; maxTime: number };
-  seriesCountByMetricName: Stat[]; labelValueCountByLabelName: Stat[]; memoryInBytesByLabelName: Stat[]; seriesCountByLabelValuePair: Stat[] }
-const largest = (by: string, m: Matcher) => `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${showFilter([m])})))`)}&g0.tab=table`;
+interface Stat {
+  name: string;
+  value: number;
+}
+interface Tsdb {
+  headStats: {
+    numSeries: number;
+    numLabelPairs: number;
+    chunkCount: number;
+    minTime: number;
+    maxTime: number;
+  };
+  seriesCountByMetricName: Stat[];
+  labelValueCountByLabelName: Stat[];
+  memoryInBytesByLabelName: Stat[];
+  seriesCountByLabelValuePair: Stat[];
+}
+const largest = (by: string, m: Matcher) =>
+  `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${showFilter([m])})))`)}&g0.tab=table`;
 const whoHas = (label: string) => largest("__name__", { ...equals(label, ""), isEqual: false });
 export function TsdbPage() {
   const live = useLive((signal) => get1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
@@ -129,23 +252,62 @@ export function TsdbPage() {
     <Loaded live={live}>
       {({ data: d }) => (
         <>
-          <p><b>{d.headStats.numSeries.toLocaleString()}</b> series, {d.headStats.chunkCount.toLocaleString()} chunks, {d.headStats.numLabelPairs.toLocaleString()} label pairs{d.headStats.numSeries > 0 && <> since <Time at={d.headStats.minTime} /></>}</p>
-          <Bars title="Series by metric" stats={d.seriesCountByMetricName} link={(n) => largest("job, instance", equals("__name__", n))} />
+          <p>
+            <b>{d.headStats.numSeries.toLocaleString()}</b> series,{" "}
+            {d.headStats.chunkCount.toLocaleString()} chunks,{" "}
+            {d.headStats.numLabelPairs.toLocaleString()} label pairs
+            {d.headStats.numSeries > 0 && (
+              <>
+                {" "}
+                since <Time at={d.headStats.minTime} />
+              </>
+            )}
+          </p>
+          <Bars
+            title="Series by metric"
+            stats={d.seriesCountByMetricName}
+            link={(n) => largest("job, instance", equals("__name__", n))}
+          />
           <Bars title="Values by label" stats={d.labelValueCountByLabelName} link={whoHas} />
           <Bars title="Bytes by label" stats={d.memoryInBytesByLabelName} link={whoHas} />
-          <Bars title="Series by label and value" stats={d.seriesCountByLabelValuePair} link={(n) => largest("__name__", equals(n.split("=")[0], n.slice(n.indexOf("=") + 1)))} />
+          <Bars
+            title="Series by label and value"
+            stats={d.seriesCountByLabelValuePair}
+            link={(n) => largest("__name__", equals(n.split("=")[0], n.slice(n.indexOf("=") + 1)))}
+          />
         </>
       )}
     </Loaded>
   );
 }
-function Bars({ title, stats, link }: { title: string; stats: Stat[]; link: (name: string) => string }) {
+function Bars({
+  title,
+  stats,
+  link,
+}: {
+  title: string;
+  stats: Stat[];
+  link: (name: string) => string;
+}) {
   const most = stats[0]?.value || 1;
   return (
-    <section class="card"><h2>{title}</h2>
-      <table class="bar-table"><tbody>
-        {stats.map((s) => <tr><th scope="row"><a href={link(s.name)}>{s.name}</a></th><td>{s.value.toLocaleString()}</td><td class="bar"><meter min={0} max={most} value={s.value} /></td></tr>)}
-      </tbody></table>
+    <section class="card">
+      <h2>{title}</h2>
+      <table class="bar-table">
+        <tbody>
+          {stats.map((s) => (
+            <tr>
+              <th scope="row">
+                <a href={link(s.name)}>{s.name}</a>
+              </th>
+              <td>{s.value.toLocaleString()}</td>
+              <td class="bar">
+                <meter min={0} max={most} value={s.value} />
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
     </section>
   );
 }

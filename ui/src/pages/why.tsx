@@ -6,19 +6,37 @@ import { type Place, go, labelsLink, withParams } from "../router";
 import type { Labels, Matcher } from "../types";
 import { FilterBox } from "./alerts";
 
-interface Step { step: string; ok: boolean | null; text: string; route?: number }
-interface Why { answer: string; labels: Labels; steps: Step[] }
+interface Step {
+  step: string;
+  ok: boolean | null;
+  text: string;
+  route?: number;
+}
+interface Why {
+  answer: string;
+  labels: Labels;
+  steps: Step[];
+}
 
 /* The key of every route begins with the root's, which has no matchers. */
-const plainRoute = (text: string) => text.replace(/^{}\//, "").replace(/^{} /, "the default ").replace(" -> ", " → ");
+const plainRoute = (text: string) =>
+  text.replace(/^{}\//, "").replace(/^{} /, "the default ").replace(" -> ", " → ");
 
 export function WhyPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   return (
     <>
       <h1>Why</h1>
-      <FilterBox matchers={filter.matchers} rest={filter.rest} set={(ms) => go(withParams(place, { filter: showFilter(ms) }))} />
-      {filter.matchers.length ? <Accounts matchers={filter.matchers} /> : <Empty>Type the labels of an alert, also of one that never came.</Empty>}
+      <FilterBox
+        matchers={filter.matchers}
+        rest={filter.rest}
+        set={(ms) => go(withParams(place, { filter: showFilter(ms) }))}
+      />
+      {filter.matchers.length ? (
+        <Accounts matchers={filter.matchers} />
+      ) : (
+        <Empty>Type the labels of an alert, also of one that never came.</Empty>
+      )}
     </>
   );
 }
@@ -26,17 +44,46 @@ export function WhyPage({ place }: { place: Place }) {
 export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: string }) {
   return (
     <Loaded live={useOwn<Why[]>("why?" + filterParams(matchers) + (which ? "&" + which : ""))}>
-      {(all) => all.map((w) => (
-        <article class="card">
-          <h2><Words text={w.answer} /></h2>
-          <LabelList labels={w.labels} />
-          <ol class="steps">
-            {w.steps.map((s) => <li class={s.ok === false ? "stop" : ""}><span aria-hidden="true">{s.ok === false ? "✖" : s.ok ? "✓" : "·"}</span> <b>{s.step}</b> <span><Words text={s.step === "route" ? plainRoute(s.text) : s.text} />{s.route !== undefined && <> · <a href={"config?route=" + s.route}>in the configuration</a></>}
-              {s.step === "rule" && <> · <a href={"rules?search=" + encodeURIComponent(w.labels.alertname)}>among the rules</a></>}</span></li>)}
-          </ol>
-          <p><a href={labelsLink("history", w.labels)}>What happened to it</a> · <a href={labelsLink("routes", w.labels)}>In the routing tree</a></p>
-        </article>
-      ))}
+      {(all) =>
+        all.map((w) => (
+          <article class="card">
+            <h2>
+              <Words text={w.answer} />
+            </h2>
+            <LabelList labels={w.labels} />
+            <ol class="steps">
+              {w.steps.map((s) => (
+                <li class={s.ok === false ? "stop" : ""}>
+                  <span aria-hidden="true">{s.ok === false ? "✖" : s.ok ? "✓" : "·"}</span>{" "}
+                  <b>{s.step}</b>{" "}
+                  <span>
+                    <Words text={s.step === "route" ? plainRoute(s.text) : s.text} />
+                    {s.route !== undefined && (
+                      <>
+                        {" "}
+                        · <a href={"config?route=" + s.route}>in the configuration</a>
+                      </>
+                    )}
+                    {s.step === "rule" && (
+                      <>
+                        {" "}
+                        ·{" "}
+                        <a href={"rules?search=" + encodeURIComponent(w.labels.alertname)}>
+                          among the rules
+                        </a>
+                      </>
+                    )}
+                  </span>
+                </li>
+              ))}
+            </ol>
+            <p>
+              <a href={labelsLink("history", w.labels)}>What happened to it</a> ·{" "}
+              <a href={labelsLink("routes", w.labels)}>In the routing tree</a>
+            </p>
+          </article>
+        ))
+      }
     </Loaded>
   );
 }

@@ -1,9 +1,9 @@
 /* Answers of the query API are pulled in pieces: wherever a piece ends, the whole is the same document. */
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "api/v1/v1_int.h"
 
@@ -107,9 +107,11 @@ static struct promql_result *result_of(const struct shape *s)
     }
     for (size_t k = 0; k < s->series; k++) {
         struct label *l = ARENA_NEW(&r->arena, struct label);
-        *l = (struct label){ STR("l"), arena_printf(&r->arena, "%*zu", (int)(s->label_bytes + k % 50), k) };
+        *l = (struct label){ STR("l"),
+                             arena_printf(&r->arena, "%*zu", (int)(s->label_bytes + k % 50), k) };
         const int64_t *times = s->times >> k % 32 & 1 ? t : t + 1;
-        r->series[k] = (struct promql_series){ { l, 1 }, times, v, s->points, t + s->points, h, s->histograms };
+        r->series[k] = (struct promql_series){ { l, 1 }, times,        v, s->points, t + s->points,
+                                               h,        s->histograms };
     }
     return r;
 }
@@ -124,8 +126,8 @@ static void expect_series(struct buf *out, const struct promql_series *s, bool i
                    s->t[i] % 1000 ? ".500" : "", i, is_matrix && i + 1 == s->n ? "]" : "");
     for (size_t i = 0; i < s->hn; i++)
         buf_printf(out, "%s[%lld%s,{\"count\":\"0\",\"sum\":\"%zu\"}]%s", i ? "," : histograms,
-                   (long long)(s->ht[i] / 1000),
-                   s->ht[i] % 1000 ? ".500" : "", i, is_matrix && i + 1 == s->hn ? "]" : "");
+                   (long long)(s->ht[i] / 1000), s->ht[i] % 1000 ? ".500" : "", i,
+                   is_matrix && i + 1 == s->hn ? "]" : "");
     buf_c(out, "}");
 }
 
@@ -171,9 +173,12 @@ static void a_full_piece_takes_nothing_and_any_other_takes_something(void **stat
         struct shape shape;
         size_t pieces;
     } cases[] = {
-        { { PROMQL_VECTOR, 3, 1, 0, 1, 0 }, 1 + 3 },         { { PROMQL_MATRIX, 3, 1, 0, 1, 7 }, 1 + 3 },
-        { { PROMQL_MATRIX, 3, 129, 0, 1, 3 }, 1 + 3 * 2 },   { { PROMQL_MATRIX, 3, 130, 0, 1, 3 }, 1 + 3 * 3 },
-        { { PROMQL_MATRIX, 2, 0, 3, 1, 0 }, 1 + 2 * (1 + 3) }, { { PROMQL_MATRIX, 2, 2, 2, 1, 0 }, 1 + 2 * (2 + 2) },
+        { { PROMQL_VECTOR, 3, 1, 0, 1, 0 }, 1 + 3 },
+        { { PROMQL_MATRIX, 3, 1, 0, 1, 7 }, 1 + 3 },
+        { { PROMQL_MATRIX, 3, 129, 0, 1, 3 }, 1 + 3 * 2 },
+        { { PROMQL_MATRIX, 3, 130, 0, 1, 3 }, 1 + 3 * 3 },
+        { { PROMQL_MATRIX, 2, 0, 3, 1, 0 }, 1 + 2 * (1 + 3) },
+        { { PROMQL_MATRIX, 2, 2, 2, 1, 0 }, 1 + 2 * (2 + 2) },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_int_equal(check(&cases[i].shape, true), cases[i].pieces);
@@ -183,14 +188,17 @@ static void a_list_is_cut_between_any_two_of_its_elements(void **state)
 {
     (void)state;
     static struct str texts[] = { STR_INIT("a"), STR_INIT("\""), STR_INIT("") };
-    static const struct label pairs[] = { { STR_INIT("a"), STR_INIT("1") }, { STR_INIT("b"), STR_INIT("2") } };
+    static const struct label pairs[] = { { STR_INIT("a"), STR_INIT("1") },
+                                          { STR_INIT("b"), STR_INIT("2") } };
     struct labels series[] = { { pairs, 2 }, { pairs + 1, 1 } };
     begin();
     v1_answer_strs(&w.call, (struct strs){ texts, 3 }, false);
     assert_int_equal(end("{\"status\":\"success\",\"data\":[\"a\",\"\\\"\",\"\"]}", true), 1 + 3);
     begin();
     v1_answer_series(&w.call, series, 2, false, NULL);
-    assert_int_equal(end("{\"status\":\"success\",\"data\":[{\"a\":\"1\",\"b\":\"2\"},{\"b\":\"2\"}]}", true), 1 + 2);
+    assert_int_equal(
+        end("{\"status\":\"success\",\"data\":[{\"a\":\"1\",\"b\":\"2\"},{\"b\":\"2\"}]}", true),
+        1 + 2);
 }
 
 static void times_are_seconds_with_three_digits_or_none(void **state)
@@ -224,15 +232,18 @@ static void ten_warnings_and_ten_infos_are_shown_and_the_rest_is_counted(void **
     begin();
     v1_answer_result(&w.call, r);
     end(NO_SERIES "},\"warnings\":[" TEN ",\"3 more warning annotations omitted\"],"
-                  "\"infos\":[" TEN ",\"1 more info annotations omitted\"]}", false);
+                  "\"infos\":[" TEN ",\"1 more info annotations omitted\"]}",
+        false);
 }
 
-#define TIMINGS                                                                                                        \
-    ",\"stats\":{\"timings\":{\"evalTotalTime\":8,\"resultSortTime\":1,\"queryPreparationTime\":2,"                    \
+#define TIMINGS                                                                                    \
+    ",\"stats\":{\"timings\":{\"evalTotalTime\":8,\"resultSortTime\":1,\"queryPreparationTime\":"  \
+    "2,"                                                                                           \
     "\"innerEvalTime\":4,\"execQueueTime\":0.5,\"execTotalTime\":8.5},\"samples\":{"
 #define SAMPLES "\"totalQueryableSamples\":11,\"peakSamples\":12,\"samplesRead\":13}}}}"
 
-static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps(void **state)
+static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps(
+    void **state)
 {
     (void)state;
     static uint64_t per_step[] = { 5, 0, 6 };
@@ -244,12 +255,14 @@ static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_
         { "", per_step, NO_SERIES "}}" },
         { "true", per_step, NO_SERIES TIMINGS SAMPLES },
         { "all", NULL, NO_SERIES TIMINGS SAMPLES },
-        { "all", per_step, NO_SERIES TIMINGS "\"totalQueryableSamplesPerStep\":[[100,5],[130,0],[160,6]]," SAMPLES },
+        { "all", per_step,
+          NO_SERIES TIMINGS "\"totalQueryableSamplesPerStep\":[[100,5],[130,0],[160,6]]," SAMPLES },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct promql_result *r = result(PROMQL_VECTOR, 0);
         struct api_v1_job *j = begin();
-        r->stats = (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, cases[i].per_step, 3, 100000, 30000 };
+        r->stats =
+            (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, cases[i].per_step, 3, 100000, 30000 };
         j->stats = str_c(cases[i].asked);
         j->queued_s = 0.5;
         v1_answer_result(&w.call, r);
@@ -267,7 +280,8 @@ int main(void)
         cmocka_unit_test(a_list_is_cut_between_any_two_of_its_elements),
         cmocka_unit_test(times_are_seconds_with_three_digits_or_none),
         cmocka_unit_test(ten_warnings_and_ten_infos_are_shown_and_the_rest_is_counted),
-        cmocka_unit_test(statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps),
+        cmocka_unit_test(
+            statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -64,11 +64,12 @@ static void say_job(struct api_call *c)
         [API_V1_QUERIES] = "queries", [API_V1_WRITES] = "writes", [API_V1_READS] = "reads"
     };
     const struct api_v1_job *j = c->job;
-    scenario_say("a job of %s%s, %lld ms at most", threads[j->threads], j->is_upkeep ? " that is never shed" : "",
-                 (long long)j->timeout_ms);
+    scenario_say("a job of %s%s, %lld ms at most", threads[j->threads],
+                 j->is_upkeep ? " that is never shed" : "", (long long)j->timeout_ms);
     if (j->is_query)
-        scenario_say("a query%s that read %llu samples; failure: %s", j->run.budget ? " on a budget" : "",
-                     (unsigned long long)j->ran.samples_total, scenario_code_text(j->failed.code));
+        scenario_say("a query%s that read %llu samples; failure: %s",
+                     j->run.budget ? " on a budget" : "", (unsigned long long)j->ran.samples_total,
+                     scenario_code_text(j->failed.code));
 }
 
 static void run(void *arg, struct api_call *c)
@@ -113,13 +114,18 @@ static bool others(void *arg, struct api_call *c, enum api_v1_others what, struc
     return !http_param_has(&c->params, STR("bad")) || err_set(err, ERR_INVALID, "a bad parameter");
 }
 
-static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out, struct err *err)
+static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out,
+                         struct err *err)
 {
-    static const char *const verbs[] = { [RULER_READ] = "read", [RULER_SET] = "set", [RULER_DELETE] = "delete" };
+    static const char *const verbs[] = {
+        [RULER_READ] = "read", [RULER_SET] = "set", [RULER_DELETE] = "delete"
+    };
     (void)arg;
-    scenario_say("%s [%.*s] [%.*s] [%.*s]", verbs[q->what], STR_ARG(q->space), STR_ARG(q->group), STR_ARG(q->body));
+    scenario_say("%s [%.*s] [%.*s] [%.*s]", verbs[q->what], STR_ARG(q->space), STR_ARG(q->group),
+                 STR_ARG(q->body));
     buf_c(out, "name: g");
-    return !scenario_has("fails") || err_set(err, scenario_code(scenario_option("fails")), "the ruler fails");
+    return !scenario_has("fails") ||
+           err_set(err, scenario_code(scenario_option("fails")), "the ruler fails");
 }
 
 static void alertmanagers(void *arg, struct arena *a, struct forward_places *out)
@@ -150,8 +156,9 @@ static void set(void)
         const char *option;
         bool *on;
     } switches[] = {
-        { "no-cors", &v->no_cors },     { "agent", &v->is_agent },          { "starting", &v->is_starting },
-        { "admin", &v->admin_enabled }, { "receive", &v->receive_enabled }, { "otlp", &v->otlp_enabled },
+        { "no-cors", &v->no_cors },         { "agent", &v->is_agent },
+        { "starting", &v->is_starting },    { "admin", &v->admin_enabled },
+        { "receive", &v->receive_enabled }, { "otlp", &v->otlp_enabled },
         { "delta", &v->otlp_delta },
     };
     for (size_t i = 0; i < ARRAY_LEN(switches); i++)
@@ -162,8 +169,10 @@ static void set(void)
     v->interval_ms = scenario_span("interval", v->interval_ms);
     v->retention_ms = scenario_span("retention", v->retention_ms);
     v->retention_bytes = scenario_number("retention-bytes", v->retention_bytes);
-    v->retention_percentage = (double)scenario_number("retention-percentage", (int64_t)v->retention_percentage);
-    v->samples_max = v->read_samples_max = (size_t)scenario_number("samples", (int64_t)v->samples_max);
+    v->retention_percentage =
+        (double)scenario_number("retention-percentage", (int64_t)v->retention_percentage);
+    v->samples_max = v->read_samples_max =
+        (size_t)scenario_number("samples", (int64_t)v->samples_max);
     v->memory_max_bytes = (size_t)scenario_number("memory", (int64_t)v->memory_max_bytes);
     v->budget.max_bytes = (size_t)scenario_number("budget", (int64_t)v->budget.max_bytes);
     v->external_host = scenario_has("host") ? scenario_option("host") : v->external_host;
@@ -197,8 +206,8 @@ static void configure(void)
     struct scrape_job *jobs[4];
     given_config(&w.config);
     for (size_t i = 0; i < w.config->prometheus.jobs_count; i++)
-        jobs[i] =
-            scrape_job_new(w.config->prometheus.jobs[i], (void *)(uintptr_t)config_retain(w.config), release_config);
+        jobs[i] = scrape_job_new(w.config->prometheus.jobs[i],
+                                 (void *)(uintptr_t)config_retain(w.config), release_config);
     scrape_pools_apply(w.v1.pools, jobs, w.config->prometheus.jobs_count);
 }
 
@@ -208,10 +217,12 @@ static void discover(void)
     const struct target_group *groups[16];
     size_t n = 0;
     for (; scenario_word(n + 2).n; n++) {
-        const struct labels target =
-            scenario_labels(arena_printf(scenario_arena(), "__address__=%s", scenario_word(n + 2).p));
-        groups[n] = target_group_new(&(struct target_group){
-            .source = arena_printf(scenario_arena(), "%02zu", n), .targets = &target, .targets_count = 1 });
+        const struct labels target = scenario_labels(
+            arena_printf(scenario_arena(), "__address__=%s", scenario_word(n + 2).p));
+        groups[n] = target_group_new(
+            &(struct target_group){ .source = arena_printf(scenario_arena(), "%02zu", n),
+                                    .targets = &target,
+                                    .targets_count = 1 });
     }
     const struct target_set *set = target_set_new(groups, n);
     scrape_pools_update(w.v1.pools, scenario_word(1), set);
@@ -225,11 +236,13 @@ static void report(struct target *t)
     struct err err = { 0 };
     if (scenario_has("error"))
         err_set(&err, ERR_IO, "%s", scenario_option("error").p);
-    target_report(t, (struct wire_time){ 990, 5000000 }, 0.25, (uint64_t)scenario_number("left-out", 0), &err);
+    target_report(t, (struct wire_time){ 990, 5000000 }, 0.25,
+                  (uint64_t)scenario_number("left-out", 0), &err);
     t->cache = &w.caches[w.caches_count++];
     cache_init(t->cache);
     for (size_t i = 2; scenario_word(i).n; i++) {
-        struct expfmt_parser p = { .meta = scenario_word(i), .type = (enum expfmt_type)SERIES_GAUGE };
+        struct expfmt_parser p = { .meta = scenario_word(i),
+                                   .type = (enum expfmt_type)SERIES_GAUGE };
         str_split(&p.meta, '=', &p.family);
         cache_set_metadata(t->cache, EXPFMT_TYPE, &p);
         cache_set_metadata(t->cache, EXPFMT_HELP, &p);
@@ -264,12 +277,15 @@ static void many_rules(void)
     w.rules = mem_alloc(sizeof *w.rules + n * sizeof(struct rule_group *));
     for (atomic_init(&w.rules->refs, 1); w.rules->n < n; w.rules->n++)
         w.rules->v[w.rules->n] = rule_group_new(
-            &(struct rule_group_spec){ .file = STR("f"), .name = STR("g"), .rules = &rule, .rules_count = 1 }, &err);
+            &(struct rule_group_spec){
+                .file = STR("f"), .name = STR("g"), .rules = &rule, .rules_count = 1 },
+            &err);
 }
 
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage }, scenario_ms(scenario_word(1)));
+    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage },
+                         scenario_ms(scenario_word(1)));
 }
 
 static void measure(void)
@@ -304,8 +320,10 @@ static void request(void)
     const size_t held = w.v1.budget.used_bytes;
     say_pieces(&v.res);
     if (scenario_has("held"))
-        scenario_say("it held %s",
-                     held == 0 ? "nothing" : held == v.res.body.n ? "its body" : held < 1 << 20 ? "a little" : "much");
+        scenario_say("it held %s", held == 0              ? "nothing"
+                                   : held == v.res.body.n ? "its body"
+                                   : held < 1 << 20       ? "a little"
+                                                          : "much");
     visit_end(&v);
     assert_int_equal(w.v1.budget.used_bytes, 0);
 }
@@ -313,7 +331,8 @@ static void request(void)
 static void begin(void)
 {
     static const struct storage_opening replay = { 3, 9, 5 };
-    static const struct http_param flags[] = { { STR_INIT("a"), STR_INIT("1") }, { STR_INIT("b"), STR_INIT("") } };
+    static const struct http_param flags[] = { { STR_INIT("a"), STR_INIT("1") },
+                                               { STR_INIT("b"), STR_INIT("") } };
     struct storage *st = spy_store_begin();
     memset(&w, 0, sizeof w);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &w.scrape_stats);
@@ -329,8 +348,8 @@ static void begin(void)
         .read_frame_bytes = 1000,
         .receiver = receiver_new(&(struct receiver_options){ .storage = st }),
         .registry = metric_registry_new(),
-        .pools = scrape_pools_new(
-            &(struct scrape_pools_options){ .stats = &w.scrape_stats, .start = on_start, .stop = on_stop }),
+        .pools = scrape_pools_new(&(struct scrape_pools_options){
+            .stats = &w.scrape_stats, .start = on_start, .stop = on_stop }),
         .own_port = STR("9090"),
         .external_scheme = STR("https"),
         .external_host = STR("out:443"),
@@ -370,12 +389,18 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        VISIT_VERBS(request),         { "set", set },
-        { "config", configure },      { "discover", discover },
-        { "scraped", scraped },       { "rules", rules },
-        { "many-rules", many_rules }, { "evaluate", evaluate },
-        { "measure", measure },       { "series", spy_store_series },
-        { "store", spy_store_set },   { "repeat", repeat },
+        VISIT_VERBS(request),
+        { "set", set },
+        { "config", configure },
+        { "discover", discover },
+        { "scraped", scraped },
+        { "rules", rules },
+        { "many-rules", many_rules },
+        { "evaluate", evaluate },
+        { "measure", measure },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { "repeat", repeat },
         { 0 },
     };
     static const char *const paths[] = {

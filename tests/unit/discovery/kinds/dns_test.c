@@ -30,7 +30,8 @@ static void targets_stay_through_failures_and_go_with_their_name(void **state)
     struct hand h;
     (void)state;
     hand_begin(&h, &dns_kind, "{names: [a], type: A, port: 9}");
-    memfs_put(h.files, STR("/etc/resolv.conf"), STR("# search no\nnameserver 1.1.1.1\nnameserver ::1\nsearch x y.\n"));
+    memfs_put(h.files, STR("/etc/resolv.conf"),
+              STR("# search no\nnameserver 1.1.1.1\nnameserver ::1\nsearch x y.\n"));
     hand_start(&h);
     answer(&h, "1.1.1.1:53", "\1a\1x", NO_SUCH_NAME);
     answer(&h, "1.1.1.1:53", "\1a\1y", FAILURE);
@@ -55,6 +56,7 @@ static void targets_stay_through_failures_and_go_with_their_name(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(targets_stay_through_failures_and_go_with_their_name) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        targets_stay_through_failures_and_go_with_their_name) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

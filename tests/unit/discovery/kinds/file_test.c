@@ -6,13 +6,16 @@ static void a_changed_folder_is_read_again(void **state)
     struct hand h;
     (void)state;
     hand_begin(&h, &file_kind, "{files: [/t/*.json, /t/x.yml], refresh_interval: 1m}");
-    memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\", \"b:2\"], \"labels\": {\"env\": \"x\"}}, {\"targets\": [\"c:3\"]}]"));
+    memfs_put(h.files, STR("/t/a.json"),
+              STR("[{\"targets\": [\"a:1\", \"b:2\"], \"labels\": {\"env\": \"x\"}}, {\"targets\": "
+                  "[\"c:3\"]}]"));
     memfs_put(h.files, STR("/t/x.yml"), STR("- targets: [d:4]\n"));
     hand_start(&h);
-    assert_string_equal(hand_targets(&h), "{__address__=\"a:1\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
-                                          "{__address__=\"b:2\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
-                                          "{__address__=\"c:3\", __meta_filepath=\"/t/a.json\"}\n"
-                                          "{__address__=\"d:4\", __meta_filepath=\"/t/x.yml\"}\n");
+    assert_string_equal(hand_targets(&h),
+                        "{__address__=\"a:1\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
+                        "{__address__=\"b:2\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
+                        "{__address__=\"c:3\", __meta_filepath=\"/t/a.json\"}\n"
+                        "{__address__=\"d:4\", __meta_filepath=\"/t/x.yml\"}\n");
     struct ask *folder = hand_take(&h, "/t/"), *other = hand_take(&h, "/t/");
     hand_wake(&h); /* what changed before the folder was watched */
     assert_int_equal(h.now.ms, 1050);

@@ -3,7 +3,11 @@
 
 static void a_list_that_cannot_be_had_stays_as_it_was(void **state)
 {
-    static const char *const bad[] = { "[{\"targets\": [\"b:1\"], \"x\": 1}]", "[null]", "{}", "[{\"targets\": [1]}]", "[",
+    static const char *const bad[] = { "[{\"targets\": [\"b:1\"], \"x\": 1}]",
+                                       "[null]",
+                                       "{}",
+                                       "[{\"targets\": [1]}]",
+                                       "[",
                                        "[{\"targets\": [], \"labels\": {\"\": \"x\"}}]" };
     static const char want[] = "{__address__=\"a:1\", __meta_url=\"http://h/sd\", env=\"x\"}\n";
     struct hand h;
@@ -14,7 +18,9 @@ static void a_list_that_cannot_be_had_stays_as_it_was(void **state)
     assert_int_equal(a->timeout_ms, 500);
     assert_true(str_eq(a->headers[1].name, STR("X-Prometheus-Refresh-Interval-Seconds")));
     assert_true(str_eq(a->headers[1].value, STR("0.5")));
-    hand_answer(&h, a, 200, NULL, NULL, STR("[{\"targets\": [\"a:1\"], \"labels\": {\"env\": \"x\"}}, {\"Targets\": null}]"));
+    hand_answer(
+        &h, a, 200, NULL, NULL,
+        STR("[{\"targets\": [\"a:1\"], \"labels\": {\"env\": \"x\"}}, {\"Targets\": null}]"));
     assert_string_equal(hand_targets(&h), want);
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         hand_wake(&h);
@@ -36,6 +42,7 @@ static void a_list_that_cannot_be_had_stays_as_it_was(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(a_list_that_cannot_be_had_stays_as_it_was) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        a_list_that_cannot_be_had_stays_as_it_was) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

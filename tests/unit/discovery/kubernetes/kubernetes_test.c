@@ -6,12 +6,15 @@
 #include <string.h>
 #include <unistd.h>
 
-#define SERVICE(name, version) \
-    "{\"metadata\":{\"name\":\"" name "\",\"namespace\":\"n\",\"resourceVersion\":\"" version "\"},\"spec\":{\"type\":\"T\",\"ports\":[{\"port\":1}]}}"
-#define TARGET(name) \
-    "{__address__=\"" name ".n.svc:1\", __meta_kubernetes_namespace=\"n\", __meta_kubernetes_service_name=\"" name \
+#define SERVICE(name, version)                                                                     \
+    "{\"metadata\":{\"name\":\"" name "\",\"namespace\":\"n\",\"resourceVersion\":\"" version      \
+    "\"},\"spec\":{\"type\":\"T\",\"ports\":[{\"port\":1}]}}"
+#define TARGET(name)                                                                               \
+    "{__address__=\"" name                                                                         \
+    ".n.svc:1\", __meta_kubernetes_namespace=\"n\", __meta_kubernetes_service_name=\"" name        \
     "\", __meta_kubernetes_service_port_number=\"1\", __meta_kubernetes_service_type=\"T\"}\n"
-#define LIST(version, more, items) "{\"items\":[" items "],\"metadata\":{\"resourceVersion\":\"" version "\"" more "}}"
+#define LIST(version, more, items)                                                                 \
+    "{\"items\":[" items "],\"metadata\":{\"resourceVersion\":\"" version "\"" more "}}"
 
 static void begin(struct hand *h)
 {
@@ -23,7 +26,8 @@ static void begin(struct hand *h)
 static bool stream(struct hand *h, struct ask *a, const char *text)
 {
     struct str s = str_c(text);
-    return h->m->type->piece(hand_enter(h), a, str_sub(s, 0, s.n / 2)) && h->m->type->piece(hand_enter(h), a, str_from(s, s.n / 2));
+    return h->m->type->piece(hand_enter(h), a, str_sub(s, 0, s.n / 2)) &&
+           h->m->type->piece(hand_enter(h), a, str_from(s, s.n / 2));
 }
 
 static void list(struct hand *h, const char *url, const char *text)
@@ -38,7 +42,8 @@ static void a_list_comes_in_pages_and_is_told_when_it_is_complete(void **state)
     struct hand h;
     (void)state;
     begin(&h);
-    list(&h, "/api/v1/services?limit=500&resourceVersion=0", LIST("5", ",\"continue\":\"c/d\"", SERVICE("a", "1")));
+    list(&h, "/api/v1/services?limit=500&resourceVersion=0",
+         LIST("5", ",\"continue\":\"c/d\"", SERVICE("a", "1")));
     assert_string_equal(hand_targets(&h), "");
     list(&h, "/api/v1/services?limit=500&continue=c%2Fd", LIST("6", "", SERVICE("b", "2")));
     assert_string_equal(hand_targets(&h), TARGET("a") TARGET("b"));
@@ -53,9 +58,13 @@ static void a_watch_goes_on_where_it_was(void **state)
     begin(&h);
     list(&h, "limit", LIST("5", "", SERVICE("a", "1")));
     struct ask *a = hand_take(&h, "resourceVersion=5");
-    assert_true(stream(&h, a, "{\"type\":\"ADDED\",\"object\":" SERVICE("b", "7") "}\n"
-                              "{\"type\":\"DELETED\",\"object\":" SERVICE("a", "8") "}\n"
-                              "{\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"9\"}}}\n"));
+    assert_true(stream(&h, a,
+                       "{\"type\":\"ADDED\",\"object\":" SERVICE(
+                           "b", "7") "}\n"
+                                     "{\"type\":\"DELETED\",\"object\":" SERVICE(
+                                         "a", "8") "}\n"
+                                                   "{\"type\":\"BOOKMARK\",\"object\":{"
+                                                   "\"metadata\":{\"resourceVersion\":\"9\"}}}\n"));
     assert_string_equal(hand_targets(&h), TARGET("b"));
     hand_answer(&h, a, 200, NULL, NULL, STR_EMPTY);
     a = hand_take(&h, "resourceVersion=9");
@@ -66,7 +75,8 @@ static void a_watch_goes_on_where_it_was(void **state)
     hand_end(&h);
 }
 
-#define BOOKMARK(version) "{\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"" version "\"}}}\n"
+#define BOOKMARK(version)                                                                          \
+    "{\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"" version "\"}}}\n"
 
 static void a_server_that_fell_silent_is_asked_again(void **state)
 {
@@ -97,11 +107,13 @@ static void a_forgotten_version_lists_again_and_drops_what_is_gone(void **state)
     list(&h, "limit", LIST("5", "", SERVICE("a", "1") "," SERVICE("b", "2")));
     struct ask *a = hand_take(&h, "watch");
     h.now.ms += 5000;
-    assert_false(stream(&h, a, "{\"type\":\"ERROR\",\"object\":{\"code\":410,\"reason\":\"Expired\"}}\n"));
+    assert_false(
+        stream(&h, a, "{\"type\":\"ERROR\",\"object\":{\"code\":410,\"reason\":\"Expired\"}}\n"));
     hand_answer(&h, a, 200, NULL, NULL, STR_EMPTY);
     assert_string_equal(hand_targets(&h), TARGET("a") TARGET("b"));
     a = hand_take(&h, "limit=500");
-    assert_false(str_contains(a->url, STR("resourceVersion"))); /* the server's memory is what was too old */
+    assert_false(
+        str_contains(a->url, STR("resourceVersion"))); /* the server's memory is what was too old */
     assert_true(stream(&h, a, LIST("9", "", SERVICE("b", "2") "," SERVICE("c", "8"))));
     assert_string_equal(hand_targets(&h), TARGET("a") TARGET("b") TARGET("c"));
     hand_answer(&h, a, 200, NULL, NULL, STR_EMPTY);
@@ -137,7 +149,9 @@ static void a_refusal_says_why(void **state)
     (void)state;
     begin(&h);
     struct ask *a = hand_take(&h, "limit");
-    assert_true(stream(&h, a, "{\"kind\":\"Status\",\"status\":\"Failure\",\"message\":\"services is forbidden: User x cannot\",\"code\":403}"));
+    assert_true(stream(&h, a,
+                       "{\"kind\":\"Status\",\"status\":\"Failure\",\"message\":\"services is "
+                       "forbidden: User x cannot\",\"code\":403}"));
     int ends[2];
     char line[512] = { 0 };
     assert_int_equal(pipe(ends), 0);
@@ -170,11 +184,13 @@ static void refusals_are_repeated_less_and_less_often(void **state)
 
 static void a_kubeconfig_says_where_and_who(void **state)
 {
-    static const char config[] =
-        "current-context: b\n"
-        "contexts: [{name: a, context: {cluster: x, user: x}}, {name: b, context: {cluster: c, user: u}}]\n"
-        "clusters: [{name: c, cluster: {server: 'https://k:6443/', certificate-authority: ca.crt}}]\n"
-        "users: [{name: u, user: {token: t0k, client-certificate-data: Y2VydA==, client-key: /key}}]\n";
+    static const char config[] = "current-context: b\n"
+                                 "contexts: [{name: a, context: {cluster: x, user: x}}, {name: b, "
+                                 "context: {cluster: c, user: u}}]\n"
+                                 "clusters: [{name: c, cluster: {server: 'https://k:6443/', "
+                                 "certificate-authority: ca.crt}}]\n"
+                                 "users: [{name: u, user: {token: t0k, client-certificate-data: "
+                                 "Y2VydA==, client-key: /key}}]\n";
     struct hand h;
     (void)state;
     hand_begin(&h, &kubernetes_kind, "{role: node, kubeconfig_file: /etc/kube/config}");
@@ -190,16 +206,19 @@ static void a_kubeconfig_says_where_and_who(void **state)
 
 static void without_a_server_the_own_cluster_is_asked(void **state)
 {
-    static const char *const environ[] = { "KUBERNETES_SERVICE_HOST=fd00::1", "KUBERNETES_SERVICE_PORT=443", NULL };
+    static const char *const environ[] = { "KUBERNETES_SERVICE_HOST=fd00::1",
+                                           "KUBERNETES_SERVICE_PORT=443", NULL };
     struct hand h;
     (void)state;
-    hand_begin(&h, &kubernetes_kind, "{role: pod, namespaces: {own_namespace: true, names: [other]}}");
+    hand_begin(&h, &kubernetes_kind,
+               "{role: pod, namespaces: {own_namespace: true, names: [other]}}");
     memfs_put(h.files, STR("/var/run/secrets/kubernetes.io/serviceaccount/namespace"), STR("mine"));
     h.world.environ = environ;
     hand_start(&h);
     assert_non_null(hand_take(&h, "https://[fd00::1]:443/api/v1/namespaces/other/pods?"));
     struct ask *a = hand_take(&h, "https://[fd00::1]:443/api/v1/namespaces/mine/pods?");
-    assert_true(str_eq(a->http->authorization->credentials_file, STR("/var/run/secrets/kubernetes.io/serviceaccount/token")));
+    assert_true(str_eq(a->http->authorization->credentials_file,
+                       STR("/var/run/secrets/kubernetes.io/serviceaccount/token")));
     hand_end(&h);
 }
 

@@ -45,7 +45,8 @@ static inline struct alert *drive_alert(const char *instance)
     return alert_new(NULL, &spec);
 }
 
-static inline void drive_begin(struct drive *d, enum receiver_kind kind, const char *yaml, bool resolved)
+static inline void drive_begin(struct drive *d, enum receiver_kind kind, const char *yaml,
+                               bool resolved)
 {
     static struct label group = { STR_INIT("alertname"), STR_INIT("Down") };
     const struct receiver_row *row = receiver_rows[kind];
@@ -60,7 +61,8 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
     defaults.smtp_from = STR("am@example.org");
     defaults.smtp_smarthost = (struct smtp_smarthost){ STR("mail.test"), STR("25") };
     void *config = arena_alloc(&d->arena, row->bind.size);
-    bool ok = yaml_parse(&d->doc, str_c(yaml), &err) && bind_document(&b, &row->bind, d->doc.root, config, &err) &&
+    bool ok = yaml_parse(&d->doc, str_c(yaml), &err) &&
+              bind_document(&b, &row->bind, d->doc.root, config, &err) &&
               row->finish(config, &defaults, &d->arena, &err);
     if (!ok)
         print_error("%s\n", err.text);
@@ -70,7 +72,9 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
     d->set = default_templates_new();
     d->renderer = template_renderer_new(d->set);
     d->cache = send_cache_new();
-    d->env = (struct receiver_env){ .templates = d->set, .hostname = STR("host"), .read_file = drive_read_file };
+    d->env = (struct receiver_env){ .templates = d->set,
+                                    .hostname = STR("host"),
+                                    .read_file = drive_read_file };
     if (row->load && !row->load(config, &d->env, &d->arena, &err))
         print_error("%s\n", err.text);
     assert_int_equal(err.code, ERR_NONE);
@@ -85,8 +89,13 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
     d->n->group_labels = (struct labels){ &group, 1 };
     d->n->reason = NOTIFY_REASON_FIRST;
     d->n->external_url = STR("http://am");
-    d->at = (struct send_attempt){ .env = &d->env, .row = row, .config = config, .n = d->n,
-                                   .renderer = d->renderer, .cache = d->cache, .arena = &d->arena,
+    d->at = (struct send_attempt){ .env = &d->env,
+                                   .row = row,
+                                   .config = config,
+                                   .n = d->n,
+                                   .renderer = d->renderer,
+                                   .cache = d->cache,
+                                   .arena = &d->arena,
                                    .now = { 1700000100, 5 } };
 }
 
@@ -108,13 +117,16 @@ static inline enum send_verdict drive_start(struct drive *d)
     return d->at.row->step(&d->at, NULL, &d->next, &d->why);
 }
 
-static inline enum send_verdict drive_answer_as(struct drive *d, int status, const char *type, const char *body)
+static inline enum send_verdict drive_answer_as(struct drive *d, int status, const char *type,
+                                                const char *body)
 {
     struct http_header header = { STR("Content-Type"), str_c(type) };
     struct send_response *res = ARENA_NEW(&d->arena, struct send_response);
     struct http_header *h = ARENA_NEW(&d->arena, struct http_header);
     *h = header;
-    *res = (struct send_response){ .arrived = true, .status = status, .headers = h, .headers_count = 1, .body = str_c(body) };
+    *res = (struct send_response){
+        .arrived = true, .status = status, .headers = h, .headers_count = 1, .body = str_c(body)
+    };
     d->next = (struct send_request){ 0 };
     d->why = (struct send_error){ 0 };
     return d->at.row->step(&d->at, res, &d->next, &d->why);

@@ -15,7 +15,8 @@ static void expect(const char *text, const char *want)
     struct email_addresses out = { 0 };
     struct err err = { 0 };
     struct buf got = { 0 };
-    char *exact = test_malloc(strlen(text) + 1); /* a byte behind it that would be taken for a part of it */
+    char *exact =
+        test_malloc(strlen(text) + 1); /* a byte behind it that would be taken for a part of it */
     arena_init(&a, ARENA_NO_LIMIT);
     memset(exact, ')', strlen(text) + 1);
     memcpy(exact, text, strlen(text));
@@ -30,8 +31,8 @@ static void expect(const char *text, const char *want)
     arena_deinit(&a);
 }
 
-#define EXPECT_ALL(cases)                         \
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) \
+#define EXPECT_ALL(cases)                                                                          \
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)                                                  \
     expect((cases)[i][0], (cases)[i][1])
 
 static void blanks_comments_and_empty_elements_are_passed_over(void **state)

@@ -24,7 +24,8 @@ static struct buf expanded(const char *text)
     return b;
 }
 
-static void expect_all(void (*write)(struct buf *out, struct str text), const char *const (*cases)[2], size_t n)
+static void expect_all(void (*write)(struct buf *out, struct str text),
+                       const char *const (*cases)[2], size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         struct buf text = expanded(cases[i][0]), want = expanded(cases[i][1]), got = { 0 };

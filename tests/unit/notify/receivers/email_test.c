@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "http/smtp.h"
 #include "notify/receivers/email_message.h"
@@ -19,7 +19,8 @@ static void headers_that_are_not_ascii_become_encoded_words(void **state)
     assert_str(buf_view(&b), "=?utf-8?q?[firing]_=C5=BElu=C5=A5=3D=5F=3F?=");
     buf_reset(&b);
     email_write_word(&b, STR("ééééééééééééééé"));
-    assert_str(buf_view(&b), "=?utf-8?q?=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9?= =?utf-8?q?=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9?=");
+    assert_str(buf_view(&b), "=?utf-8?q?=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9=C3="
+                             "A9?= =?utf-8?q?=C3=A9=C3=A9=C3=A9=C3=A9=C3=A9?=");
     buf_deinit(&b);
 }
 
@@ -30,8 +31,10 @@ static void bodies_are_quoted_printable(void **state)
     email_write_quoted(&b, STR("a=b é\nspace \ntab\t\r\nlone\rend "));
     assert_str(buf_view(&b), "a=3Db =C3=A9\r\nspace=20\r\ntab=09\r\nlone\r\nend=20");
     buf_reset(&b);
-    email_write_quoted(&b, STR("0123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890"));
-    assert_str(buf_view(&b), "012345678901234567890123456789012345678901234567890123456789012345678901234=\r\n5678901234567890");
+    email_write_quoted(&b, STR("0123456789012345678901234567890123456789012345678901234567890123456"
+                               "789012345678901234567890"));
+    assert_str(buf_view(&b), "012345678901234567890123456789012345678901234567890123456789012345678"
+                             "901234=\r\n5678901234567890");
     buf_deinit(&b);
 }
 
@@ -49,8 +52,10 @@ static void a_message_has_its_headers_and_parts(void **state)
     struct smtp_job job;
     struct err err = { 0 };
     (void)state;
-    begin_mail(&d, &job, "to: 'x <to@e>'\nsmarthost: 'mail:465'\nrequire_tls: false\ntext: t\nhtml: '<b>{{ \"&\" }}</b>'\n"
-                         "headers: {Subject: s}\nthreading: {enabled: true, thread_by_date: daily}\n");
+    begin_mail(&d, &job,
+               "to: 'x <to@e>'\nsmarthost: 'mail:465'\nrequire_tls: false\ntext: t\nhtml: '<b>{{ "
+               "\"&\" }}</b>'\n"
+               "headers: {Subject: s}\nthreading: {enabled: true, thread_by_date: daily}\n");
     assert_true(job.implicit_tls);
     assert_false(job.require_tls);
     assert_true(job.render(job.render_arg, &job, &err));
@@ -60,7 +65,8 @@ static void a_message_has_its_headers_and_parts(void **state)
     assert_true(str_contains(job.message, STR("Subject: s\r\n")));
     assert_true(str_contains(job.message, STR("To: x <to@e>\r\n")));
     assert_true(str_contains(job.message, STR("Date: Tue, 14 Nov 2023 22:15:00 +0000\r\n")));
-    assert_true(str_contains(job.message, STR("-2023-11-14@alertmanager>\r\nIn-Reply-To: <alert-")));
+    assert_true(
+        str_contains(job.message, STR("-2023-11-14@alertmanager>\r\nIn-Reply-To: <alert-")));
     assert_true(str_contains(job.message, STR("@host>\r\n")));
     assert_true(str_contains(job.message, STR("\r\n\r\n<b>&amp;</b>\r\n--")));
     assert_true(str_ends(job.message, STR("--\r\n")));
@@ -77,7 +83,8 @@ static void what_does_not_render_is_not_sent(void **state)
         { "to: t@x\nfrom: 'a@b, c@d'\n", "must be exactly one 'from' address (got: 2)" },
         { "to: t@x\nfrom: 'a'\n", "parse 'from' addresses: mail: expected '@' or '<' at the end" },
         { "to: nobody\n", "parse 'to' addresses: mail: expected '@' or '<' at the end" },
-        { "to: t@x\nheaders: {Subject: '{{ .Nope }}'}\n", "execute \"Subject\" header template: template:" },
+        { "to: t@x\nheaders: {Subject: '{{ .Nope }}'}\n",
+          "execute \"Subject\" header template: template:" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -98,12 +105,15 @@ static void secrets_come_from_files_and_say_when_they_do_not(void **state)
     struct drive d;
     struct smtp_job job;
     (void)state;
-    begin_mail(&d, &job, "to: t@x\nauth_username: u\nauth_password_file: /secret\nauth_secret_file: /secret\n");
+    begin_mail(
+        &d, &job,
+        "to: t@x\nauth_username: u\nauth_password_file: /secret\nauth_secret_file: /secret\n");
     assert_str(job.auth_password, "from file");
     assert_str(job.auth_secret, " from file \n");
     drive_end(&d);
     begin_mail(&d, &job, "to: t@x\nauth_username: u\nauth_password_file: /none\n");
-    assert_str(job.auth_password_error, "could not read /none: open /none: no such file or directory");
+    assert_str(job.auth_password_error,
+               "could not read /none: open /none: no such file or directory");
     drive_end(&d);
 }
 
@@ -116,7 +126,8 @@ static void the_dialogue_decides_about_another_attempt(void **state)
     for (int retry = 0; retry < 2; retry++) {
         struct send_response res = { .smtp_retry = retry };
         err_set(&res.err, ERR_IO, "send DATA command: 500 no");
-        assert_int_equal(d.at.row->step(&d.at, &res, &d.next, &d.why), retry ? SEND_RETRY : SEND_FAIL);
+        assert_int_equal(d.at.row->step(&d.at, &res, &d.next, &d.why),
+                         retry ? SEND_RETRY : SEND_FAIL);
         assert_string_equal(d.why.err.text, "send DATA command: 500 no");
     }
     struct send_response done = { .arrived = true };
@@ -130,14 +141,17 @@ static void no_line_of_a_header_is_longer_than_servers_take(void **state)
     struct smtp_job job;
     struct err err = { 0 };
     (void)state;
-    begin_mail(&d, &job, "to: t@x\nheaders: {Subject: '{{ range 300 }}é {{ end }}', X-A: '{{ range 300 }}word {{ end }}end'}\n");
+    begin_mail(&d, &job,
+               "to: t@x\nheaders: {Subject: '{{ range 300 }}é {{ end }}', X-A: '{{ range 300 "
+               "}}word {{ end }}end'}\n");
     assert_true(job.render(job.render_arg, &job, &err));
     struct buf unfolded = { 0 };
     for (struct str rest = job.message, line; rest.n > 0 && str_split(&rest, '\n', &line);) {
         assert_in_range(line.n, 1, 999);
         buf_str(&unfolded, str_sub(line, 0, line.n - 1));
     }
-    struct str words = str_from(buf_view(&unfolded), str_find(buf_view(&unfolded), STR("X-A: ")) + 5);
+    struct str words =
+        str_from(buf_view(&unfolded), str_find(buf_view(&unfolded), STR("X-A: ")) + 5);
     assert_true(str_starts(str_from(words, 299 * 5), STR("word end")));
     buf_deinit(&unfolded);
     drive_end(&d);
@@ -148,9 +162,12 @@ static void a_part_that_fails_leaves_the_other(void **state)
     static const struct {
         const char *yaml, *body, *error;
     } rows[] = {
-        { "to: t@x\ntext: '{{ .Nope }}'\nhtml: good\n", "\r\n\r\ngood\r\n--", "execute text template" },
-        { "to: t@x\ntext: good\nhtml: '{{ .Nope }}'\n", "\r\n\r\ngood\r\n--", "execute html template" },
-        { "to: t@x\ntext: '{{ .Nope }}'\nhtml: '{{ .Nope }}'\n", "\r\n\r\nexecute text template", "execute text template" },
+        { "to: t@x\ntext: '{{ .Nope }}'\nhtml: good\n", "\r\n\r\ngood\r\n--",
+          "execute text template" },
+        { "to: t@x\ntext: good\nhtml: '{{ .Nope }}'\n", "\r\n\r\ngood\r\n--",
+          "execute html template" },
+        { "to: t@x\ntext: '{{ .Nope }}'\nhtml: '{{ .Nope }}'\n", "\r\n\r\nexecute text template",
+          "execute text template" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {

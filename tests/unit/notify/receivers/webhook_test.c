@@ -1,8 +1,8 @@
+#include <cmocka.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
-#include <cmocka.h>
 
 #include "unit/notify/receivers/drive.h"
 
@@ -13,10 +13,10 @@ static void statuses_decide_about_another_attempt(void **state)
         enum send_verdict verdict;
         enum send_reason reason;
     } rows[] = {
-        { 200, SEND_DONE, SEND_REASON_OTHER },       { 204, SEND_DONE, SEND_REASON_OTHER },
-        { 500, SEND_RETRY, SEND_REASON_SERVER },     { 503, SEND_RETRY, SEND_REASON_SERVER },
-        { 400, SEND_FAIL, SEND_REASON_CLIENT },      { 401, SEND_FAIL, SEND_REASON_AUTH },
-        { 403, SEND_FAIL, SEND_REASON_AUTH },        { 429, SEND_FAIL, SEND_REASON_RATE_LIMITED },
+        { 200, SEND_DONE, SEND_REASON_OTHER },   { 204, SEND_DONE, SEND_REASON_OTHER },
+        { 500, SEND_RETRY, SEND_REASON_SERVER }, { 503, SEND_RETRY, SEND_REASON_SERVER },
+        { 400, SEND_FAIL, SEND_REASON_CLIENT },  { 401, SEND_FAIL, SEND_REASON_AUTH },
+        { 403, SEND_FAIL, SEND_REASON_AUTH },    { 429, SEND_FAIL, SEND_REASON_RATE_LIMITED },
         { 302, SEND_FAIL, SEND_REASON_OTHER },
     };
     struct drive d;
@@ -44,7 +44,9 @@ static void transport_errors_are_retried_and_name_their_timeout(void **state)
     assert_string_equal(d.why.err.text, "Post \"<redacted>\": dial tcp: refused");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_int_equal(drive_broken(&d, true), SEND_RETRY);
-    assert_string_equal(d.why.err.text, "Post \"<redacted>\": dial tcp: refused: configured webhook timeout reached (5s)");
+    assert_string_equal(
+        d.why.err.text,
+        "Post \"<redacted>\": dial tcp: refused: configured webhook timeout reached (5s)");
     drive_end(&d);
 }
 
@@ -70,7 +72,8 @@ static void url_is_a_template_or_a_file(void **state)
     drive_end(&d);
     drive_begin(&d, RECEIVER_WEBHOOK, "url: '{{ .Nope }}'\n", false);
     assert_int_equal(drive_start(&d), SEND_FAIL);
-    assert_non_null(strstr(d.why.err.text, "failed to template webhook URL: template: :1:3: executing"));
+    assert_non_null(
+        strstr(d.why.err.text, "failed to template webhook URL: template: :1:3: executing"));
     drive_end(&d);
 }
 
@@ -82,7 +85,9 @@ static void max_alerts_cuts_and_counts(void **state)
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_true(body_has(&d, "\"truncatedAlerts\":1}\n"));
     assert_true(body_has(&d, "\"status\":\"resolved\""));
-    assert_true(body_has(&d, "\"commonLabels\":{\"alertname\":\"Down\",\"instance\":\"a\",\"severity\":\"critical\"}"));
+    assert_true(body_has(
+        &d,
+        "\"commonLabels\":{\"alertname\":\"Down\",\"instance\":\"a\",\"severity\":\"critical\"}"));
     assert_true(body_has(&d, "\"notification_reason\":\"first notification\""));
     drive_end(&d);
 }
@@ -137,7 +142,8 @@ static void payloads_that_json_cannot_hold_fail_for_good(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\npayload: {a: '.inf'}\n", false);
     assert_int_equal(drive_start(&d), SEND_FAIL);
-    assert_string_equal(d.why.err.text, "failed to render custom payload: json: unsupported value: +Inf");
+    assert_string_equal(d.why.err.text,
+                        "failed to render custom payload: json: unsupported value: +Inf");
     drive_end(&d);
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\npayload: {a: '{{ .Nope }}'}\n", false);
     assert_int_equal(drive_start(&d), SEND_FAIL);
