@@ -1,5 +1,4 @@
-# One build for everything. Folders under src/ become static libraries in the order of tools/floors.txt; a folder
-# links the folders below it and nothing else, so that an arrow that points up fails to link.
+# Builds the two programs and the tests. src/modules.txt lists the modules and their dependencies.
 cmake_minimum_required(VERSION 3.25)
 project(tocsin VERSION 0.1.0 LANGUAGES C CXX ASM)
 
@@ -33,7 +32,7 @@ endif()
 
 include(cmake/Flags.cmake)
 include(cmake/Libraries.cmake)
-include(cmake/Folders.cmake)
+include(cmake/Modules.cmake)
 include(cmake/Ui.cmake)
 include(cmake/Package.cmake)
 

@@ -4,7 +4,7 @@
  *     bench_alert_core [alerts] [groups] */
 #include "base/mem.h"
 #include "base/num.h"
-#include "lib/alert_world.h"
+#include "lib/alert_fixture.h"
 #include "lib/silence_match.h"
 
 #include <malloc.h>

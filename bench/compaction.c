@@ -5,10 +5,10 @@
  * Run it with more days: the time grows, the memory should not. */
 #include "base/log.h"
 #include "base/num.h"
-#include "compactor/compactor.h"
-#include "io/clock_io.h"
-#include "io/fs_posix.h"
-#include "lib/given_block.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "lib/block_fixture.h"
+#include "longterm/compact/compactor.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "io/fs_posix.h"
+#include "io/os/fs_posix.h"
 #include "tsdb/tsdb.h"
 
 #include <stdio.h>

@@ -8,8 +8,8 @@
  *     stored   known pages into the TSDB, committed
  *     cold     the same, after something else has had the core's caches */
 #include "base/mem.h"
-#include "io/fs_posix.h"
-#include "scrape/intake_int.h"
+#include "io/os/fs_posix.h"
+#include "scrape/append_int.h"
 #include "tsdb/tsdb.h"
 
 #include <stdio.h>

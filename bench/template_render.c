@@ -1,7 +1,7 @@
 /* template_render [NAME]: what a rendering of a default Slack notification, and of an email's HTML, costs: nanoseconds of CPU, so that a busy machine
  * tells the same as a quiet one. For profiles; ./dev bench notify has the comparison. */
-#include "notify/default_templates.h"
-#include "notify/render_data.h"
+#include "dispatch/notify/default_templates.h"
+#include "dispatch/notify/render_data.h"
 
 #include <stdio.h>
 #include <time.h>

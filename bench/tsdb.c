@@ -14,10 +14,10 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/rng.h"
-#include "block/chunkenc/xor.h"
-#include "io/fs_posix.h"
-#include "wire/pb.h"
-#include "wire/snappy.h"
+#include "base/wire/pb.h"
+#include "base/wire/snappy.h"
+#include "io/os/fs_posix.h"
+#include "tsdb/block/chunkenc/xor.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

@@ -1,5 +1,6 @@
-# Files that programs carry: src/<folder>/**/*.tmpl become arrays in generated/<folder>/embedded.h, one a file:
-# templates/email.tmpl is `embedded_email_tmpl` (an array of bytes; its size is sizeof). Run as a script by the build, too.
+# Compiles template files into a module. Each *.tmpl file becomes a byte array in
+# generated/<module>/embedded.h; for example, email.tmpl becomes embedded_email_tmpl. The build also
+# runs this file as a script, which is the first branch below.
 if(CMAKE_SCRIPT_MODE_FILE)
   set(text "")
   string(REPLACE "|" ";" FILES "${FILES}")
@@ -14,13 +15,14 @@ if(CMAKE_SCRIPT_MODE_FILE)
   return()
 endif()
 
-function(embed_files folder)
-  file(GLOB_RECURSE files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${folder}/*.tmpl)
+function(embed_files target module)
+  glob_module(files src ${module} *.tmpl)
   if(files)
-    set(out ${PROJECT_BINARY_DIR}/generated/${folder}/embedded.h)
+    list(TRANSFORM files PREPEND ${PROJECT_SOURCE_DIR}/)
+    set(out ${PROJECT_BINARY_DIR}/generated/${module}/embedded.h)
     string(REPLACE ";" "|" joined "${files}")
     add_custom_command(OUTPUT ${out} DEPENDS ${files} ${PROJECT_SOURCE_DIR}/cmake/Embed.cmake VERBATIM
       COMMAND ${CMAKE_COMMAND} "-DFILES=${joined}" -DOUT=${out} -P ${PROJECT_SOURCE_DIR}/cmake/Embed.cmake)
-    target_sources(tocsin_${folder} PRIVATE ${out})
+    target_sources(${target} PRIVATE ${out})
   endif()
 endfunction()

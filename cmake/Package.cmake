@@ -6,10 +6,10 @@ option(TOCSIN_STATIC_CXX "Link RE2, snappy and the C++ runtime statically" OFF)
 if(TOCSIN_STATIC_CXX)
   find_library(RE2_ARCHIVE libre2.a REQUIRED)
   set_property(TARGET PkgConfig::RE2 PROPERTY INTERFACE_LINK_LIBRARIES ${RE2_ARCHIVE})
-  get_target_property(wire_libraries tocsin_wire INTERFACE_LINK_LIBRARIES)
+  get_target_property(wire_libraries tocsin_base_wire INTERFACE_LINK_LIBRARIES)
   list(TRANSFORM wire_libraries REPLACE "libsnappy[.]so$" "libsnappy.a")
-  set_property(TARGET tocsin_wire PROPERTY INTERFACE_LINK_LIBRARIES ${wire_libraries})
-  foreach(program tocsin tocsinctl) # not ALL: libcurl must find a function of src/io/http_client_tls.c
+  set_property(TARGET tocsin_base_wire PROPERTY INTERFACE_LINK_LIBRARIES ${wire_libraries})
+  foreach(program tocsin tocsinctl) # not ALL: libcurl must find a function of src/io/http_client/http_client_tls.c
     target_link_options(${program} PRIVATE -static-libstdc++ -static-libgcc -Wl,--exclude-libs,libstdc++.a:libre2.a:libsnappy.a)
   endforeach()
 endif()

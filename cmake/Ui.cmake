@@ -1,4 +1,4 @@
-# The pages: ui/ bundled by esbuild, packed, and put into tocsin_web as they are. What npm fetches (by lock file) is shared by all
+# The pages: ui/ bundled by esbuild, packed, and put into tocsin_server_web as they are. What npm fetches (by lock file) is shared by all
 # build folders. Without npm or esbuild AUTO builds no pages, and the front page says so; ON fails.
 set(TOCSIN_UI "AUTO" CACHE STRING "Build the pages: AUTO, ON or OFF")
 find_program(NPM npm)
@@ -24,4 +24,4 @@ add_custom_command(OUTPUT ${UI_EMBEDDED}
   COMMAND python3 ${ui_tool} ${ui_arguments} --source ${PROJECT_SOURCE_DIR}/ui --out ${PROJECT_BINARY_DIR}/ui
   DEPENDS ${ui_tool} ${ui_sources} ${PROJECT_SOURCE_DIR}/ui/package-lock.json
   COMMENT "Bundling the pages" VERBATIM)
-target_sources(tocsin_web PRIVATE ${UI_EMBEDDED})
+target_sources(tocsin_server_web PRIVATE ${UI_EMBEDDED})

@@ -37,7 +37,6 @@ COPY = os.path.join(ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
 PERCENT_MIN = 90
 PROGRAMS_MAX = 12  # a line of base/ is reached by hundreds
-EDGES = (
     "io",
     "ctl",
     "process",
@@ -171,7 +170,7 @@ def candidates():
     """(file, line number, the line without comments and strings) wherever a fault fits."""
     found = []
     for path in tidy.tracked("src/*.c"):
-        if path.split("/")[1] in EDGES or path.endswith("_io.c"):
+        if tidy.may_perform_io(path):
             continue
         with open(os.path.join(ROOT, path), encoding="utf-8") as f:
             code = re.sub(
@@ -197,8 +196,8 @@ def fault(rng, code, line):
 
 def nearest(path, number, results):
     """The tests that reach a line: the file's own, its folder's, conformance runners, simulations, the rest; the cheaper first."""
-    folder, stem = path.split("/")[1], os.path.basename(path)[:-2]
-    order = (f"unit_{folder}_{stem}_test", f"unit_{folder}_", "conformance_", "sim_", "")
+    module, stem = tidy.module_of(path).replace("/", "_"), os.path.basename(path)[:-2]
+    order = (f"unit_{module}_{stem}_test", f"unit_{module}_", "conformance_", "sim_", "")
     ranked = sorted(
         (
             next(i for i, start in enumerate(order) if name.startswith(start)),
@@ -265,7 +264,7 @@ def main():
             break
         source = pathlib.Path(COPY, path)
         text = source.read_text("utf-8").split("\n")
-        target = f"CMakeFiles/tocsin_{path.split('/')[1]}.dir/{path}.o"
+        target = f"CMakeFiles/tocsin_{tidy.module_of(path).replace('/', '_')}.dir/{path}.o"
 
         def put(line):
             pathlib.Path(BUILD, target).unlink(

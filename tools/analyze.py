@@ -27,7 +27,7 @@ DEFINES = [
 # Findings that were read and are none: (check, files, why). No files: anywhere.
 EXCUSED = [
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
-    ("getpwuidCalled", "ctl/silence_add_cmd.c", "one thread"),
+    ("getpwuidCalled", "cmd/tocsinctl/silence_add_cmd.c", "one thread"),
     (
         "shiftTooManyBitsSigned",
         "",
@@ -35,31 +35,31 @@ EXCUSED = [
     ),
     (
         "uninitvar",
-        "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c",
+        "tsdb/block/ulid.c server/lifecycle/auto_reload.c model/histogram_math.c model/gotime.c",
         "filled through a pointer",
     ),
-    ("ctuuninitvar", "crypto/hash.c", "only its address is taken"),
+    ("ctuuninitvar", "base/crypto/hash.c", "only its address is taken"),
     (
         "legacyUninitvar",
-        "io/http_client_tls.c io/tls_session.c",
+        "io/http_client/http_client_tls.c io/net/tls_session.c",
         "takes the member .data for the variable",
     ),
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),
     (
         "ctunullpointer",
-        "regex/regex.cc",
+        "base/regex/regex.cc",
         "a silence's matcher lacks an expression only if its operator needs none",
     ),
     ("ctunullpointer", "tsdb/wal/record.c", "one of the two histograms is given"),
-    ("autoVariables", "ctl/watch_cmd.c", "put back before the return"),
-    ("autoVariables", "ctl/ctl.c promql/eval.c", "read only by what that function calls"),
+    ("autoVariables", "cmd/tocsinctl/watch_cmd.c", "put back before the return"),
+    ("autoVariables", "cmd/tocsinctl/ctl.c promql/eval.c", "read only by what that function calls"),
     (
         "returnDanglingLifetime",
-        "prometheus/scraping.c",
+        "server/prometheus/scrape_manager.c",
         "the slice is a copy, its elements are not",
     ),
-    ("memleak", "io/fs_posix.c", "the mapping is handed out in a struct"),
-    ("resourceLeak", "io/kafka_producer.c", "the library stays loaded"),
+    ("memleak", "io/os/fs_posix.c", "the mapping is handed out in a struct"),
+    ("resourceLeak", "io/kafka/kafka_producer.c", "the library stays loaded"),
 ]
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Bundles ui/ and writes an assembler file that holds every asset packed, with a table (src/web/pages.h: struct page_asset).
+"""Bundles ui/ and writes an assembler file that holds every asset packed, with a table (src/server/web/web_ui.h: struct page_asset).
 
 Packages are fetched once per lock file into --modules and shared by all build folders. --none writes an empty table.
 """

@@ -3,8 +3,8 @@
 #include "base/buf.h"
 #include "base/compiler.h"
 #include "base/mem.h"
-#include "config/config.h"
-#include "yaml/bind.h"
+#include "base/yaml/bind.h"
+#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -1,16 +1,21 @@
 #!/usr/bin/env python3
-"""The house checks itself. Fails on: an include that points up or sideways (tools/floors.txt), io/ included by anything
-but *_io.c, ctl/ and the floors from process/ up, tsdb/ by who opens no store, a private header (_int.h) used outside its folder,
-a banned call, an undocumented public header, an owed note (TODO), a comment that cites a document or a source that is not here,
-a source that has neither a unit test of its name nor a line in tests/covered.txt. Lists, without failing: long functions and files.
+"""Checks the source rules that a compiler cannot check. CONTRIBUTING.md explains them.
+
+usage: tools/tidy.py [-v]
+
+Prints each violation and ends with "N passed, N failed", counting files. With -v it also lists
+long files and functions, which are not errors.
 """
 
+import functools
 import os
 import re
 import subprocess
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+
+# Functions that overflow, ignore errors or depend on the locale, and what to use instead.
 BANNED = {
     "strcpy": "buf_str or memcpy",
     "strcat": "buf_str",
@@ -33,196 +38,164 @@ BANNED = {
     "isspace": "ascii_is_space",
     "gets": "fs",
 }
-# The one place that wraps a banned call, with its reason.
 ALLOWED = {("src/base/num.c", "strtod"): "the wrapper itself"}
+
+# The directory that wraps each library. No other code includes its header.
 LIBRARY_HEADERS = {
-    "uv.h": ("io",),
-    "curl/curl.h": ("io",),
-    "microhttpd.h": ("io",),
-    "re2/re2.h": ("regex",),
-    "yaml.h": ("yaml",),
-    "sodium.h": ("crypto",),
-    "snappy-c.h": ("wire",),
-    "zstd.h": ("wire",),
-    "zlib.h": ("wire",),
+    "uv.h": "io/",
+    "curl/curl.h": "io/",
+    "microhttpd.h": "io/",
+    "re2/re2.h": "base/regex/",
+    "yaml.h": "base/yaml/",
+    "sodium.h": "base/crypto/",
+    "snappy-c.h": "base/wire/",
+    "zstd.h": "base/wire/",
+    "zlib.h": "base/wire/",
 }
-SOURCE_NAME = (
-    r"(?<![\w/<>*.-])(?:[\w/]+\.(?:c|cc|py)|\w+/[\w/]+\.h)\b"  # a bare x.h may be the system's
-)
-FUNCTION_LONG, FILE_LONG = 100, 800
+PURE_MODULES = ("io/http", "io/auth", "io/smtp", "server/config", "server/api")
+GENERATED_HEADERS = ("cmd/commit.h",)
+SOURCE_NAME = r"(?<![\w/<>*.-])(?:[\w/]+\.(?:c|cc|py)|\w+/[\w/]+\.h)\b"
+LONG_FUNCTION_LINES, LONG_FILE_LINES = 120, 1200
 
 
 def tracked(*patterns):
-    out = subprocess.run(
-        ["git", "ls-files", "-z", "-c", "-o", "--exclude-standard", *patterns],
-        cwd=ROOT,
-        stdout=subprocess.PIPE,
-        check=True,
-    ).stdout
-    return sorted(
-        p for p in out.decode().split("\0") if p and os.path.exists(os.path.join(ROOT, p))
-    )
+    """Returns the files that git tracks or does not ignore, relative to the root."""
+    command = ["git", "ls-files", "-z", "-c", "-o", "--exclude-standard", *patterns]
+    out = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
+    return sorted(p for p in out.decode().split("\0") if p and os.path.exists(os.path.join(ROOT, p)))
+
+
+def read(path):
+    with open(os.path.join(ROOT, path), encoding="utf-8", errors="replace") as file:
+        return file.read()
 
 
 def strip(text):
-    """Blanks comments and strings, keeping lines."""
-
-    def blank(match):
-        return re.sub(r"[^\n]", " ", match.group(0))
-
-    return re.sub(
-        r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', blank, text, flags=re.S
-    )
+    """Replaces the comments and literals of C source by spaces, keeping every position."""
+    pattern = r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\''
+    return re.sub(pattern, lambda match: re.sub(r"[^\n]", " ", match[0]), text, flags=re.S)
 
 
-def covered():
-    """{source: test} of tests/covered.txt."""
-    with open(os.path.join(ROOT, "tests", "covered.txt"), encoding="utf-8") as f:
-        rows = [line.split() for line in f if line.strip() and not line.startswith("#")]
-    return {
-        f"src/{folder}{name}.c": f"tests/{test}" for folder, test, *names in rows for name in names
-    }
+def line_of(text, match):
+    return text.count("\n", 0, match.start()) + 1
 
 
-def untested():
-    """What is wrong between sources, their mirrors in tests/unit and tests/covered.txt."""
+@functools.cache
+def modules():
+    """Returns the allowed dependencies of each module, in the order of src/modules.txt."""
+    found = {}
+    for module, dependencies in re.findall(r"^([\w/]+):(.*)", read("src/modules.txt"), re.M):
+        found.setdefault(module, {"base", module}).update(dependencies.split())
+    return found
+
+
+def module_of(path):
+    """Returns the module that a source, a unit test or an #include name belongs to, or ""."""
+    directory = os.path.dirname(path.removeprefix("tests/unit/").removeprefix("src/"))
+    while directory and directory not in modules():
+        directory = os.path.dirname(directory)
+    return directory
+
+
+def may_perform_io(path):
+    module = module_of(path)
+    in_io_module = module.split("/")[0] in ("io", "server", "cmd") and module not in PURE_MODULES
+    return in_io_module or bool(re.search(r"_io\.[ch]$", path))
+
+
+def check_module_order():
+    seen = set()
+    for module, dependencies in modules().items():
+        seen.add(module)
+        for dependency in sorted(dependencies - seen):
+            yield f"src/modules.txt: {module} depends on {dependency}, which is not listed above it"
+
+
+def check_includes(path, text):
+    module = module_of(path)
+    for match in re.finditer(r'^ *# *include +"([^"]+)"', text, re.M):
+        header, where = match[1], f"{path}:{line_of(text, match)}"
+        target = module_of(header)
+        if header in GENERATED_HEADERS:
+            continue
+        if target not in modules()[module]:
+            yield f"{where}: src/modules.txt does not allow {module} to include {header}"
+        elif target.startswith("io/") and target not in PURE_MODULES and not may_perform_io(path):
+            yield f"{where}: only *_io.c files and the I/O modules may include {header}"
+        elif header.endswith("_int.h") and target != module:
+            yield f"{where}: {header} is private to {target}"
+
+    for match in re.finditer(r"^ *# *include +<([^>]+)>", text, re.M):
+        owner = LIBRARY_HEADERS.get(match[1], "")
+        if not path.startswith("src/" + owner):
+            yield f"{path}:{line_of(text, match)}: only src/{owner} may include <{match[1]}>"
+
+
+def check_comments(path, text, known_paths):
+    if not text.startswith("/*"):
+        yield f"{path}: the file does not start with a comment that describes it"
+    for match in re.finditer(r"\b(TODO|FIXME|XXX|HACK)\b", text):
+        yield f"{path}:{line_of(text, match)}: unfinished work belongs in an issue, not in a {match[0]}"
+    for match in re.finditer(SOURCE_NAME + r"|\b[a-z_]+(?:/[\w.-]+)*\.md\b", text):
+        in_comment = text.rfind("/*", 0, match.start()) > text.rfind("*/", 0, match.start())
+        if in_comment and match[0] not in known_paths:
+            yield f"{path}:{line_of(text, match)}: {match[0]} is not in this repository"
+
+
+def check_calls(path, code):
+    for match in re.finditer(r"\b([a-z]+)(?:_r)?\s*\(", code):
+        if match[1] in BANNED and (path, match[1]) not in ALLOWED:
+            yield f"{path}:{line_of(code, match)}: {match[1]}() is banned; use {BANNED[match[1]]}"
+
+
+def check_test_coverage():
+    """Every source needs a unit test of its name or an entry in tests/covered.txt, but not both."""
 
     def subject(path):
-        parts = path.removeprefix("tests/unit/").removeprefix("src/").split("/")
-        return parts[0], parts[-1].removesuffix(".c").removesuffix("_test").removesuffix("_io")
+        name = os.path.basename(path).removesuffix(".c").removesuffix("_test").removesuffix("_io")
+        return module_of(path), name
 
-    mirrors, listed, tests = (
-        {subject(path) for path in tracked("tests/unit/*_test.c")},
-        covered(),
-        set(tracked("tests")),
-    )
-    alone = {path for path in tracked("src/*.c") if subject(path) not in mirrors}
-    return [
-        *(
-            f"{path}: no unit test has its name, and tests/covered.txt names none that covers it"
-            for path in sorted(alone - listed.keys())
-        ),
-        *(
-            f"tests/covered.txt: {path} is gone, or has a test of its name"
-            for path in sorted(listed.keys() - alone)
-        ),
-        *(
-            f"tests/covered.txt: {test} is not in this repository"
-            for test in sorted(set(listed.values()) - tests)
-        ),
-    ]
+    rows = [line.split() for line in read("tests/covered.txt").splitlines() if line and line[0] != "#"]
+    listed = {f"src/{directory}{name}.c": f"tests/{test}" for directory, test, *names in rows for name in names}
+    tested = {subject(path) for path in tracked("tests/unit/*_test.c")}
+    untested = {path for path in tracked("src/*.c") if subject(path) not in tested}
+    for path in sorted(untested - listed.keys()):
+        yield f"{path}: no unit test has its name, and tests/covered.txt names no other test"
+    for path in sorted(listed.keys() - untested):
+        yield f"tests/covered.txt: {path} does not exist, or has a unit test of its name"
+    for test in sorted(set(listed.values()) - set(tracked("tests"))):
+        yield f"tests/covered.txt: {test} does not exist"
+
+
+def size_notes(path, code):
+    if code.count("\n") > LONG_FILE_LINES:
+        yield f"{path}: the file has {len(code.splitlines())} lines"
+    for match in re.finditer(r"\n\{\n(.*?)\n\}\n", code, re.S):
+        if match[1].count("\n") >= LONG_FUNCTION_LINES:
+            yield f"{path}:{line_of(code, match)}: the function has {len(match[1].splitlines())} lines"
 
 
 def main():
-    floors = {}
-    for line in open(os.path.join(ROOT, "tools", "floors.txt"), encoding="utf-8"):
-        if line.strip() and not line.startswith("#"):
-            number, name = line.split()
-            floors[name] = int(number)
-    errors, notes = untested(), []
-    checks = 0
-    endings = {
-        "/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)
-    }
-    for path in tracked("src"):
-        parts = path.split("/")
-        if not path.endswith((".c", ".h", ".cc")):
+    known_paths = {"/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)}
+    sources = tracked("src/*.c", "src/*.h", "src/*.cc")
+    errors = [*check_module_order(), *check_test_coverage()]
+    for path in sources:
+        if not module_of(path):
+            errors.append(f"{path}: the directory is not in src/modules.txt")
             continue
-        checks += 1
-        folder = parts[1]
-        if folder not in floors:
-            errors.append(f"{path}: folder {folder} is not in tools/floors.txt")
-            continue
-        raw = open(os.path.join(ROOT, path), encoding="utf-8").read()
-        code = strip(raw)
-        for number, line in enumerate(raw.split("\n"), 1):
-            match = re.match(r'\s*#\s*include\s+"([^"]+)"', line)
-            if match:
-                target = match.group(1).split("/")
-                if len(target) < 2 or target[0] not in floors:
-                    if not match.group(1).endswith((".pb-c.h", "version.h")):
-                        errors.append(
-                            f'{path}:{number}: include "{match.group(1)}" names no folder'
-                        )
-                    continue
-                if target[0] != folder and floors[target[0]] >= floors[folder]:
-                    errors.append(
-                        f"{path}:{number}: {folder} (floor {floors[folder]}) may not include {target[0]} "
-                        f"(floor {floors[target[0]]})"
-                    )
-                if (
-                    target[0] == "io"
-                    and folder not in ("io", "ctl")
-                    and floors[folder] < floors["process"]
-                    and not re.search(r"_io\.[ch]$", path)
-                ):
-                    errors.append(
-                        f"{path}:{number}: only *_io.c, ctl/ and the floors from process/ up may include io/"
-                    )
-                if (
-                    target[0] == "tsdb"
-                    and folder not in ("tsdb", "ctl")
-                    and floors[folder] < floors["process"]
-                ):
-                    errors.append(
-                        f"{path}:{number}: only who opens a store knows tsdb/: the rest reads, writes and asks through storage/"
-                    )
-                if target[-1].endswith("_int.h") and target[0] != folder:
-                    errors.append(f"{path}:{number}: {match.group(1)} is private to {target[0]}/")
-            match = re.match(r"\s*#\s*include\s+<([^>]+)>", line)
-            if (
-                match
-                and match.group(1) in LIBRARY_HEADERS
-                and folder not in LIBRARY_HEADERS[match.group(1)]
-            ):
-                errors.append(
-                    f"{path}:{number}: <{match.group(1)}> belongs to {LIBRARY_HEADERS[match.group(1)][0]}/"
-                )
-            if re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line):
-                errors.append(f"{path}:{number}: an owed note without an owner")
-            for cited in re.findall(r"\b[a-z_]+(?:/[\w.-]+)*\.md\b", line):
-                if not os.path.exists(os.path.join(ROOT, cited)):
-                    errors.append(f"{path}:{number}: {cited} is not in this repository")
-            if re.search(r"\b(?:[Ss]pec(?:ification)?|design)(?:'s)?(?:[ /][a-z]+)? [0-9]", line):
-                errors.append(
-                    f"{path}:{number}: a section of a paper that is not in this repository"
-                )
-        for match in re.finditer(SOURCE_NAME, raw):
-            if match.group(0) not in endings and raw.rfind("/*", 0, match.start()) > raw.rfind(
-                "*/", 0, match.start()
-            ):
-                number = raw.count("\n", 0, match.start()) + 1
-                errors.append(f"{path}:{number}: {match.group(0)} is not in this repository")
-        for match in re.finditer(r"\b([a-z]+)(?:_r)?\s*\(", code):
-            if match.group(1) in BANNED and (path, match.group(1)) not in ALLOWED:
-                number = code.count("\n", 0, match.start()) + 1
-                errors.append(
-                    f"{path}:{number}: {match.group(1)}() is banned: use {BANNED[match.group(1)]}"
-                )
-        if path.endswith(".h") and not path.endswith("_int.h") and "/*" not in raw[:400]:
-            errors.append(f"{path}: a public header opens with what it is for")
-        if path.endswith(".c"):
-            if not raw.startswith("/*"):
-                notes.append(f"{path}: no design note at its head")
-            lines = raw.count("\n")
-            if lines > FILE_LONG:
-                notes.append(f"{path}: {lines} lines")
-            for match in re.finditer(r"\n\{\n(.*?)\n\}\n", code, re.S):
-                length = match.group(1).count("\n") + 1
-                if length > FUNCTION_LONG:
-                    number = code.count("\n", 0, match.start()) + 1
-                    notes.append(f"{path}:{number}: a function of {length} lines")
-    if "-v" in sys.argv:
-        for note in notes:
-            print("note: " + note)
+        text = read(path)
+        code = strip(text)
+        errors += [*check_includes(path, text), *check_comments(path, text, known_paths), *check_calls(path, code)]
+        if "-v" in sys.argv:
+            for note in size_notes(path, code):
+                print("note: " + note)
+
     for error in errors:
         print(error)
-    print(f"{len(notes)} notes (./dev tidy -v)")
-    print(
-        f"{checks - len({e.split(':')[0] for e in errors})} passed, {len({e.split(':')[0] for e in errors})} failed"
-    )
-    sys.exit(1 if errors else 0)
+    failed = {error.split(":")[0] for error in errors}
+    print(f"{len(set(sources) - failed)} passed, {len(failed)} failed")
+    return 1 if errors else 0
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -6,9 +6,9 @@
  * A3  values holds one text for each name of the family, in the same order. */
 #include "alert/alert.h"
 
-#include "alert/family_int.h"
+#include "alert/schema_int.h"
 #include "base/mem.h"
-#include "wire/varint.h"
+#include "base/wire/varint.h"
 
 static size_t values_bytes(struct labels ls)
 {

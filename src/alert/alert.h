@@ -51,7 +51,7 @@ struct alert_spec {
         withdrawn; /* its source has no say any more, and does not say that it has ended. With `pending` */
     uint64_t source; /* who says it (store.h, voices); 0: nobody in particular */
 };
-struct alert_families; /* family_int.h: the store has them */
+struct alert_families; /* schema_int.h: the store has them */
 /* fs NULL: the alert gets a family of its own. */
 struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec);
 struct alert *alert_retain(const struct alert *a);

@@ -20,8 +20,8 @@
 
 #include "base/bytes.h"
 #include "base/utf8.h"
-#include "wire/crc.h"
-#include "wire/varint.h"
+#include "base/wire/crc.h"
+#include "base/wire/varint.h"
 
 static const uint64_t FLAG = 1;
 static const int64_t SECONDS_MIN = -62167219200; /* 0000-01-01 */

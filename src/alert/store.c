@@ -16,12 +16,12 @@
  * The path that matters is the unchanged re-send: fingerprint, one lookup, a comparison of annotations, two stores. */
 #include "alert/store.h"
 
-#include "alert/family_int.h"
 #include "alert/fp_index_int.h"
 #include "alert/label_index_int.h"
 #include "alert/limit_int.h"
-#include "alert/told_int.h"
-#include "alert/voices_int.h"
+#include "alert/resolved_notified_int.h"
+#include "alert/schema_int.h"
+#include "alert/sources_int.h"
 #include "base/map.h"
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-/* Files as a seam with two real sides: the posix one (io/fs_posix.c) and the faulty memory one of the tests, which
+/* Files as a seam with two real sides: the posix one (io/os/fs_posix.c) and the faulty memory one of the tests, which
  * can cut, tear, fill up or lose what was not synced. Stores take a `struct fs *` and never call open(2).
  *
  * Paths are relative to the process; errors carry the path. Writes are at offsets or appended; nothing buffers.

@@ -3,7 +3,7 @@
 #include "discovery/discovery_config.h"
 
 #include "discovery/discovery_config_int.h"
-#include "discovery/kinds/rows.h"
+#include "discovery/providers/registry.h"
 
 #define ROW_(place, key_, kind_, go_type_, doc_, ...)                                              \
     { .kind = BIND_KIND_LIST,                                                                      \

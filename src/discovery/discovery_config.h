@@ -11,8 +11,8 @@
 #ifndef TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 #define TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 
+#include "base/yaml/bind.h"
 #include "model/labels.h"
-#include "yaml/bind.h"
 
 #include <stdbool.h>
 #include <stddef.h>

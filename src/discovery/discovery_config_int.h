@@ -3,7 +3,7 @@
 #define TOCSIN_DISCOVERY_DISCOVERY_CONFIG_INT_H
 
 #include "discovery/discovery_config.h"
-#include "discovery/kind.h"
+#include "discovery/provider.h"
 
 struct discovery_walk { /* zeroed, then for each call of discovery_configs_next() */
     size_t row, at;     /* its own */

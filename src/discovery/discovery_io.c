@@ -6,13 +6,13 @@
 #include "base/mem.h"
 #include "discovery/discovery.h"
 #include "discovery/manager_int.h"
-#include "io/addr.h"
-#include "io/clock_io.h"
-#include "io/folder_watch.h"
-#include "io/http_client.h"
-#include "io/loop.h"
-#include "io/tcp.h"
-#include "io/udp.h"
+#include "io/http_client/http_client.h"
+#include "io/net/addr.h"
+#include "io/net/tcp.h"
+#include "io/net/udp.h"
+#include "io/os/clock_io.h"
+#include "io/os/dir_watch.h"
+#include "io/os/loop.h"
 
 #include <sys/queue.h>
 #include <unistd.h>

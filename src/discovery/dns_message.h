@@ -6,7 +6,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
-#include "http/ip.h"
+#include "base/url/ip.h"
 
 #include <stdbool.h>
 #include <stddef.h>

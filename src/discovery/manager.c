@@ -3,7 +3,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "discovery/discovery_config_int.h"
-#include "discovery/draft.h"
+#include "discovery/group_builder.h"
 
 #include <string.h>
 

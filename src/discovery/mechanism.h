@@ -11,9 +11,9 @@
 #include "base/fs.h"
 #include "base/map.h"
 #include "base/rng.h"
-#include "discovery/kind.h"
+#include "discovery/provider.h"
 #include "discovery/stats.h"
-#include "http/message.h"
+#include "io/http/message.h"
 #include "model/target_group.h"
 
 struct mechanism;

@@ -4,12 +4,12 @@
  * R4  At most ASKS_AT_ONCE of a look's asks are under way, in their order: APIs refuse who asks too much. */
 #include "discovery/refresh.h"
 
+#include "base/json/xml.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
-#include "discovery/js.h"
-#include "http/url.h"
-#include "json/xml.h"
+#include "base/url/url.h"
+#include "discovery/json.h"
 
 #include <stdarg.h>
 

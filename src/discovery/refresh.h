@@ -19,8 +19,8 @@
 #ifndef TOCSIN_DISCOVERY_REFRESH_H
 #define TOCSIN_DISCOVERY_REFRESH_H
 
-#include "discovery/draft.h"
-#include "discovery/js.h"
+#include "discovery/group_builder.h"
+#include "discovery/json.h"
 #include "discovery/mechanism.h"
 
 #define REFRESH_ASKS_MAX  20000
@@ -36,7 +36,7 @@ struct refresh {
     unsigned round;      /* from 0; how often the step has been called in this look */
     int state;           /* the step's own, 0 at first */
     void *memory;        /* the step's own, NULL at first */
-    struct lists *lists; /* lists.h */
+    struct lists *lists; /* pagination.h */
     struct group_draft
         targets; /* what it finds, where that is one group; the source is the kind's name at first */
     struct counter *failures; /* the kind's own count of looks that failed; may be NULL */

@@ -1,7 +1,7 @@
 #include "discovery/target_list.h"
 
-#include "discovery/js.h"
-#include "yaml/doc.h"
+#include "base/yaml/doc.h"
+#include "discovery/json.h"
 
 /* ---- JSON ---- */
 

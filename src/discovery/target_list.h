@@ -4,7 +4,7 @@
 #define TOCSIN_DISCOVERY_TARGET_LIST_H
 
 #include "discovery/discovery_config.h"
-#include "discovery/draft.h"
+#include "discovery/group_builder.h"
 
 struct target_list {
     struct static_config *v;

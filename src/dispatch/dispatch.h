@@ -1,6 +1,6 @@
 /* Dispatch: alerts into groups, groups into flushes. The owner of everything that happens to an alert between its
  * arrival and its notification: it feeds the store, the inhibitor and the groups in this order, keeps one timer a
- * group, starts flushes in the notification pipeline (notify/pipeline.h), and takes resolved alerts out of groups when
+ * group, starts flushes in the notification pipeline (dispatch/notify/pipeline.h), and takes resolved alerts out of groups when
  * a flush has gone well.
  *
  *     event, now -> dispatch_step() -> effects (attempts, log records, claims, notices), deadline
@@ -23,13 +23,13 @@
 #ifndef TOCSIN_DISPATCH_DISPATCH_H
 #define TOCSIN_DISPATCH_DISPATCH_H
 
+#include "alert/history/history.h"
+#include "alert/inhibit/inhibit.h"
 #include "alert/record.h"
 #include "alert/store.h"
+#include "dispatch/nflog/nflog.h"
+#include "dispatch/notify/pipeline.h"
 #include "dispatch/route.h"
-#include "history/history.h"
-#include "inhibit/inhibit.h"
-#include "nflog/nflog.h"
-#include "notify/pipeline.h"
 #include "silence/silence.h"
 
 #include <stdatomic.h>

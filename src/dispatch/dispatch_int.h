@@ -143,7 +143,7 @@ struct route_memo *dispatch_group_memo(
 struct view_pool *dispatch_view_pool_new(void);
 void dispatch_view_pool_release(struct view_pool *p);
 
-/* findings.c: the alerts of a flush of this group that begins, and of one that has ended. */
+/* history_events.c: the alerts of a flush of this group that begins, and of one that has ended. */
 void dispatch_tell_due(struct dispatch *d, const struct group *g, const struct notify_alert *alerts,
                        size_t n);
 void dispatch_tell_findings(struct dispatch *d, const struct group *g,

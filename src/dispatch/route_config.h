@@ -4,9 +4,9 @@
 #ifndef TOCSIN_DISPATCH_ROUTE_CONFIG_H
 #define TOCSIN_DISPATCH_ROUTE_CONFIG_H
 
+#include "base/yaml/bind.h"
 #include "model/config_types.h"
 #include "model/labels.h"
-#include "yaml/bind.h"
 
 struct route_config {
     struct str receiver; /* empty: inherits */

@@ -25,7 +25,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/str.h"
-#include "http/ip.h"
+#include "base/url/ip.h"
 
 #include <stdbool.h>
 #include <stddef.h>

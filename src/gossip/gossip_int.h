@@ -2,9 +2,9 @@
  *
  *   gossip.c   life cycle, events, timers          members.c  membership state machine
  *   nodes.c    node table                           probe.c    failure detector
- *   ping.c     responses to pings, indirect pings   spread.c   gossip tick, sending at once, packets
- *   exchange.c streams: push/pull, pings, user      outbox.c   messages by TCP, one member's after another
- *   strangers.c new names that have to answer before they are members
+ *   ping.c     responses to pings, indirect pings   broadcast.c   gossip tick, sending at once, packets
+ *   stream.c streams: push/pull, pings, user      outbox.c   messages by TCP, one member's after another
+ *   admission.c new names that have to answer before they are members
  *
  * One step at a time is in progress; g->now and g->out belong to it. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_INT_H
@@ -64,7 +64,7 @@ struct suspicion {
     uint64_t reporters[1 + SUSPICION_CONFIRMATIONS]; /* hashes of their names */
 };
 
-/* A member that is said to have left, and then to live elsewhere, while its old address is asked (strangers.c). */
+/* A member that is said to have left, and then to live elsewhere, while its old address is asked (admission.c). */
 struct move {
     struct gtimer timer;
     struct node *node;
@@ -202,7 +202,7 @@ struct blob {
 
 #define BATCH_KEY                                                                                  \
     GOSSIP_OWN_PREFIX                                                                              \
-        "batch" /* a Part whose data is a FullState of several, between tocsin nodes by TCP */
+    "batch" /* a Part whose data is a FullState of several, between tocsin nodes by TCP */
 
 struct fresh {
     struct str key, data; /* behind the struct */
@@ -271,7 +271,7 @@ static inline struct buf *new_message(struct gossip *g)
     return &g->message;
 }
 
-/* out.c */
+/* effects.c */
 void out_begin(struct gossip *g,
                struct gossip_out *out); /* effects go there until g->out is NULL again */
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
@@ -351,7 +351,7 @@ void ping_indirect_received(struct gossip *g, const struct msg_indirect_ping *m)
 void ping_ack_received(struct gossip *g, uint32_t seq);
 void ping_deinit(struct gossip *g);
 
-/* strangers.c */
+/* admission.c */
 void strangers_start(struct gossip *g);
 /* Whether a new name becomes a member now; else it waits until it has answered. */
 bool strangers_admit(struct gossip *g, const struct msg_alive *m);
@@ -361,7 +361,7 @@ void strangers_move_over(struct gossip *g, struct node *n);
 bool strangers_ack(struct gossip *g, uint32_t seq); /* was it one of theirs? */
 void strangers_deinit(struct gossip *g);
 
-/* spread.c */
+/* broadcast.c */
 void spread_start(struct gossip *g);
 /* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes + 1)). */
 uint32_t transmit_limit(unsigned mult, size_t nodes);
@@ -380,7 +380,7 @@ void spread_deinit(struct gossip *g);
 /* May something be sent to an address that no member has? It counts. */
 bool spread_stranger(struct gossip *g);
 
-/* exchange.c */
+/* stream.c */
 void exchange_start(struct gossip *g);
 void exchange_join(struct gossip *g, struct gossip_addr to, uint64_t tag);
 /* A node that we had lost is back: compare states now, not when the interval happens to choose it. */

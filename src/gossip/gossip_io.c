@@ -7,19 +7,19 @@
  * I4  The view is told once an event, when all that it caused is done: one event can bring thousands of members. */
 #include "gossip/gossip_io.h"
 
+#include "base/crypto/aead.h"
+#include "base/crypto/ids.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "crypto/aead.h"
-#include "crypto/ids.h"
+#include "base/url/ip.h"
 #include "gossip/transport_int.h"
-#include "http/ip.h"
-#include "io/clock_io.h"
-#include "io/dns.h"
-#include "io/loop.h"
-#include "io/mailbox.h"
-#include "io/netif.h"
-#include "io/tls.h"
+#include "io/net/dns.h"
+#include "io/net/netif.h"
+#include "io/net/tls.h"
+#include "io/os/clock_io.h"
+#include "io/os/loop.h"
+#include "io/os/mailbox.h"
 
 #include <stdatomic.h>
 #include <stdio.h>

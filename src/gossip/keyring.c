@@ -4,8 +4,8 @@
 #include "gossip/packet_int.h"
 
 #include "base/base64.h"
+#include "base/crypto/aead.h"
 #include "base/mem.h"
-#include "crypto/aead.h"
 
 #define KEYS_MAX 64
 

@@ -6,7 +6,7 @@
 #include "gossip/message_int.h"
 
 #include "base/bytes.h"
-#include "wire/msgpack.h"
+#include "base/wire/msgpack.h"
 
 const uint8_t vsn_own[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
 

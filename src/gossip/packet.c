@@ -7,10 +7,10 @@
 #include "gossip/packet_int.h"
 
 #include "base/bytes.h"
+#include "base/crypto/aead.h"
 #include "base/mem.h"
-#include "crypto/aead.h"
-#include "wire/crc.h"
-#include "wire/lzw.h"
+#include "base/wire/crc.h"
+#include "base/wire/lzw.h"
 
 #define CRC_HEADER 5
 

@@ -14,8 +14,8 @@
 
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/url/ip.h"
 #include "gossip/gossip_int.h"
-#include "http/ip.h"
 
 #include <stdio.h>
 

@@ -55,7 +55,7 @@ static struct node *next_target(struct gossip *g)
 /* Returns the local node's report that the target is suspect.
  *
  * It has the current incarnation, even if that has grown during the probe. After a partition, the
- * resulting refutation triggers a push/pull, which delivers missed updates sooner. In mesh_sim,
+ * resulting refutation triggers a push/pull, which delivers missed updates sooner. In gossip_sim,
  * this shortens the mean time to convergence from about 7 s to 4 s. */
 static struct msg_accuse suspect_message(const struct gossip *g)
 {

@@ -9,7 +9,7 @@
 #include "gossip/packet_int.h"
 
 #include "base/bytes.h"
-#include "wire/lzw.h"
+#include "base/wire/lzw.h"
 
 #include <stdio.h>
 

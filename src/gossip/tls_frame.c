@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
-#include "wire/pb.h"
+#include "base/wire/pb.h"
 
 enum { FRAME_VERSION = 1, FRAME_KIND = 2, FRAME_FROM = 3, FRAME_MSG = 4 };
 enum { KIND_STREAM = 0, KIND_PACKET = 1 };

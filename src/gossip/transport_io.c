@@ -13,10 +13,10 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "gossip/tls_frame_int.h"
-#include "io/loop.h"
-#include "io/tcp.h"
-#include "io/tls.h"
-#include "io/udp.h"
+#include "io/net/tcp.h"
+#include "io/net/tls.h"
+#include "io/net/udp.h"
+#include "io/os/loop.h"
 
 #define UDP_RECEIVE_BYTES  (2 << 20)
 #define BIND_TRIES         16 /* to find one free port for both, when any will do */

@@ -3,7 +3,7 @@
  * out, as proto3 does. */
 #include "gossip/gossip_int.h"
 
-#include "wire/pb.h"
+#include "base/wire/pb.h"
 
 enum { PART_KEY = 1, PART_DATA = 2, STATE_PARTS = 1 };
 

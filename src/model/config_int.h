@@ -2,7 +2,7 @@
 #ifndef TOCSIN_MODEL_CONFIG_INT_H
 #define TOCSIN_MODEL_CONFIG_INT_H
 
-#include "yaml/bind.h"
+#include "base/yaml/bind.h"
 
 void config_emit_take(struct yaml_emitter *e,
                       struct buf *b); /* what b holds, as a string; b is freed */

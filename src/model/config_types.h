@@ -1,11 +1,11 @@
-/* What values of this floor look like as fields of configuration objects (yaml/bind.h), and what their hooks need. */
+/* What values of this floor look like as fields of configuration objects (base/yaml/bind.h), and what their hooks need. */
 #ifndef TOCSIN_MODEL_CONFIG_TYPES_H
 #define TOCSIN_MODEL_CONFIG_TYPES_H
 
 #include "base/fs.h"
+#include "base/yaml/bind.h"
 #include "model/matcher.h"
 #include "model/timezone.h"
-#include "yaml/bind.h"
 
 /* binding.env of every configuration that holds matchers or time zones. Lives as long as the binding. */
 struct config_env {

@@ -2,9 +2,9 @@
 #ifndef TOCSIN_MODEL_INTERVAL_CONFIG_H
 #define TOCSIN_MODEL_INTERVAL_CONFIG_H
 
+#include "base/yaml/bind.h"
 #include "model/config_types.h"
 #include "model/timeinterval.h"
-#include "yaml/bind.h"
 
 struct interval_time_config { /* one entry of times */
     struct str start_time, end_time;

@@ -7,12 +7,12 @@
  *       sets share it. */
 #include "model/labels.h"
 
+#include "base/crypto/hash.h"
+#include "base/json/reader.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/utf8.h"
-#include "crypto/hash.h"
-#include "wire/pb.h"
-#include "json/reader.h"
-#include "json/writer.h"
+#include "base/wire/pb.h"
 
 enum { INSERTION_SORT_MAX = 24 };
 

@@ -5,10 +5,10 @@
 #include "model/matcher.h"
 
 #include "base/mem.h"
+#include "base/regex/effort.h"
 #include "base/utf8.h"
 #include "model/matcher_effort.h"
 #include "model/matcher_int.h"
-#include "regex/effort.h"
 
 struct str match_op_text(enum match_op op)
 {

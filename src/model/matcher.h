@@ -10,8 +10,8 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/regex/regex.h"
 #include "model/labels.h"
-#include "regex/regex.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -3,8 +3,8 @@
 #ifndef TOCSIN_MODEL_MATCHER_JSON_H
 #define TOCSIN_MODEL_MATCHER_JSON_H
 
+#include "base/json/writer.h"
 #include "model/matcher.h"
-#include "json/writer.h"
 
 void matchers_write_json(struct json_writer *w, const struct matcher *v, size_t n); /* an array */
 

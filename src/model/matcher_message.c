@@ -1,7 +1,7 @@
 #include "model/matcher_message.h"
 
-#include "regex/regex.h"
-#include "wire/pb.h"
+#include "base/regex/regex.h"
+#include "base/wire/pb.h"
 
 _Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3,
                "operators have the numbers of the message");

@@ -8,8 +8,8 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/crypto/hash.h"
 #include "base/utf8.h"
-#include "crypto/hash.h"
 
 #include <unicase.h>
 

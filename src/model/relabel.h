@@ -9,9 +9,9 @@
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "base/regex/regex.h"
 #include "base/str.h"
 #include "model/labels.h"
-#include "regex/regex.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -6,8 +6,8 @@
 #ifndef TOCSIN_MODEL_RELABEL_CONFIG_H
 #define TOCSIN_MODEL_RELABEL_CONFIG_H
 
+#include "base/yaml/bind.h"
 #include "model/relabel.h"
-#include "yaml/bind.h"
 
 /* A row for a list of rules: `struct relabel_rule *relabel; size_t relabel_count;`. */
 #define BIND_RELABEL(struct_, field_, key_, doc_)                                                  \

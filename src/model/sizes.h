@@ -4,7 +4,7 @@
 #define TOCSIN_MODEL_SIZES_H
 
 #include "base/err.h"
-#include "yaml/bind.h"
+#include "base/yaml/bind.h"
 
 #include <stdint.h>
 

@@ -112,7 +112,7 @@ MUST_CHECK void *eval_alloc(struct eval *ev, size_t count,
 MUST_CHECK void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size);
 bool eval_collision(struct eval *ev); /* the error of E2; always false */
 
-/* ---- annotations (note.c) ---- */
+/* ---- annotations (annotations.c) ---- */
 
 void note_warning(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
 void note_info(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);

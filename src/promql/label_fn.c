@@ -1,7 +1,7 @@
 /* Functions on labels, and sorting: label_replace, label_join, sort, sort_by_label. */
 #include "promql/eval_int.h"
 
-#include "regex/effort.h"
+#include "base/regex/effort.h"
 
 #include <math.h>
 #include <stdlib.h>

@@ -7,9 +7,9 @@
 
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/regex/effort.h"
 #include "model/duration.h"
 #include "promql/functions_int.h"
-#include "regex/effort.h"
 
 #include <math.h>
 

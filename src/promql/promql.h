@@ -19,10 +19,10 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/json/writer.h"
 #include "base/str.h"
+#include "model/storage/storage.h"
 #include "promql/ast.h"
-#include "storage/storage.h"
-#include "json/writer.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -59,7 +59,7 @@ void promql_list_features(unsigned features, promql_feature_visit *visit, void *
 struct promql_expr;
 /* NULL and ERR_INVALID "LINE:COL: parse error: ..." (also in err->line, err->column), ERR_LIMIT if the text is too long. */
 MUST_CHECK struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err);
-/* The same for one of several whose regular expressions are bounded together (regex/effort.h); *effort grows by failures, too. */
+/* The same for one of several whose regular expressions are bounded together (base/regex/effort.h); *effort grows by failures, too. */
 MUST_CHECK struct promql_expr *promql_parse_within(struct str text, unsigned features,
                                                    size_t *effort, struct err *err);
 void promql_expr_free(struct promql_expr *e);

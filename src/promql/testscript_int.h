@@ -2,9 +2,9 @@
 #ifndef TOCSIN_PROMQL_TESTSCRIPT_INT_H
 #define TOCSIN_PROMQL_TESTSCRIPT_INT_H
 
+#include "model/storage/storage.h"
 #include "promql/promql.h"
 #include "promql/testscript.h"
-#include "storage/storage.h"
 
 /* ---- store (testscript_store.c): in memory, gives histograms their reset hints on append, keeps start times ---- */
 

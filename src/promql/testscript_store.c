@@ -4,7 +4,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
-#include "storage/memory.h"
+#include "model/storage/memory.h"
 
 #include <stdlib.h>
 

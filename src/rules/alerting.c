@@ -23,7 +23,7 @@
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
-#include "http/url.h"
+#include "base/url/url.h"
 
 #define INACTIVE_KEPT_NS (15 * 60 * RULE_NS_PER_SECOND)
 

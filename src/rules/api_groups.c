@@ -4,11 +4,11 @@
  *     6 hash                                              a summary */
 #include "rules/api_groups.h"
 
+#include "base/crypto/hash.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/utf8.h"
-#include "crypto/hash.h"
-#include "wire/pb.h"
-#include "json/writer.h"
+#include "base/wire/pb.h"
 
 #define REMEMBER_MS      (7 * INT64_C(24) * 3600 * 1000)
 #define AHEAD_MS         (INT64_C(24) * 3600 * 1000) /* a clock that is further ahead is wrong */

@@ -4,7 +4,7 @@
  *                                    --> alerting:  alert states (alerting.c), tell the sink, write ALERTS
  *     a failure at any step: health and last error of the rule; nothing written, alerts as they were
  *
- * G1  Between two evaluations each rule knows the series that it wrote last (written.c): what is missing next time gets a stale
+ * G1  Between two evaluations each rule knows the series that it wrote last (series_cache.c): what is missing next time gets a stale
  *     marker, also when the rule or its group went away meanwhile (`stale`, rule_group_retire).
  * G2  A group's configuration never changes: a reload makes a new group, which inherits. */
 #include "rules/rules_int.h"

@@ -14,8 +14,8 @@
  *     evaluate, for as long as alerts last. Afterwards it is as one that has slept. */
 #include "rules/manager.h"
 
+#include "base/crypto/hash.h"
 #include "base/mem.h"
-#include "crypto/hash.h"
 #include "rules/rules_int.h"
 
 #define FIRST_SCRAPE_NS                                                                            \

@@ -3,10 +3,10 @@
 #include "rules/rules_int.h"
 
 #include "base/map.h"
+#include "base/regex/effort.h"
 #include "base/utf8.h"
 #include "model/config_types.h"
-#include "regex/effort.h"
-#include "template/template.h"
+#include "model/template/template.h"
 
 /* ---- The table ---- */
 

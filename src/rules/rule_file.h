@@ -6,15 +6,15 @@
  *     rule_file_deinit(&f);
  *
  * Everything that is wrong is found in one go, as upstream's tools tell it. Everything a file shows lives in it.
- * Bounds: the size and depth of YAML (yaml/doc.h), RULE_FILE_ERRORS_MAX errors.
+ * Bounds: the size and depth of YAML (base/yaml/doc.h), RULE_FILE_ERRORS_MAX errors.
  * Thread: any. Upstream: prometheus model/rulefmt/rulefmt.go. */
 #ifndef TOCSIN_RULES_RULE_FILE_H
 #define TOCSIN_RULES_RULE_FILE_H
 
+#include "base/yaml/bind.h"
+#include "base/yaml/doc.h"
 #include "model/relabel.h"
 #include "rules/rules.h"
-#include "yaml/bind.h"
-#include "yaml/doc.h"
 
 #define RULE_FILE_ERRORS_MAX 1000
 

@@ -7,8 +7,8 @@
  *     rule_group_read(g, visit, arg)                 meanwhile, on any thread
  *     rule_group_release(g)
  *
- * A group reads and writes through storage/storage.h and tells alerts to alert/sink.h. It has no clock: whoever calls says
- * which instant it is. So a unit test of rules is a store in memory (storage/memory.h) and a loop over instants:
+ * A group reads and writes through model/storage/storage.h and tells alerts to alert/sink.h. It has no clock: whoever calls says
+ * which instant it is. So a unit test of rules is a store in memory (model/storage/memory.h) and a loop over instants:
  *
  *     for (ts = 0; ts <= end; ts += interval)
  *         for each group: rule_group_evaluate(g, &world, &(struct rule_turn){ .at = ts, .now = ts });
@@ -27,8 +27,8 @@
 #include "base/err.h"
 #include "base/metric.h"
 #include "model/labels.h"
+#include "model/storage/storage.h"
 #include "promql/promql.h"
-#include "storage/storage.h"
 
 #include <stdbool.h>
 #include <stddef.h>

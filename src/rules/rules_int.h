@@ -7,13 +7,13 @@
 
 #include "base/lock.h"
 #include "base/map.h"
+#include "model/template/template.h"
 #include "rules/rules.h"
-#include "rules/shared_reads.h"
-#include "template/template.h"
+#include "rules/select_cache.h"
 
 #include <stdatomic.h>
 
-/* ---- series that a rule wrote (written.c) ---- */
+/* ---- series that a rule wrote (series_cache.c) ---- */
 
 struct series_key {
     uint64_t a, b;
@@ -148,7 +148,7 @@ MUST_CHECK bool writer_end(struct rule_writer *w, struct err *err);
 MUST_CHECK bool write_stale(const struct rule_world *w, const struct written_list *series,
                             int64_t t_ms, struct err *err);
 
-/* ---- alerts (alerting.c, texts.c, restore.c) ---- */
+/* ---- alerts (alerting.c, templates.c, restore.c) ---- */
 
 MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found,
                                   struct err *err);

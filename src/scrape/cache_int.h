@@ -18,9 +18,9 @@
 
 #include "base/lock.h"
 #include "base/map.h"
-#include "expfmt/parse.h"
+#include "model/expfmt/parse.h"
+#include "model/storage/storage.h"
 #include "scrape/scrape.h"
-#include "storage/storage.h"
 
 enum known_kind {
     KNOWN_SERIES,

@@ -12,10 +12,10 @@
 #ifndef TOCSIN_SCRAPE_SCRAPE_H
 #define TOCSIN_SCRAPE_SCRAPE_H
 
+#include "model/storage/storage.h"
 #include "scrape/scrape_config.h"
 #include "scrape/stats.h"
 #include "scrape/target.h"
-#include "storage/storage.h"
 
 /* A job as it is configured now; counted, because scrapes under way need it a little longer than the configuration lasts. */
 struct scrape_job {

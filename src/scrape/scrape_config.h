@@ -4,10 +4,10 @@
 #ifndef TOCSIN_SCRAPE_SCRAPE_CONFIG_H
 #define TOCSIN_SCRAPE_SCRAPE_CONFIG_H
 
+#include "base/yaml/bind.h"
 #include "discovery/discovery_config.h"
-#include "http/client_config.h"
+#include "io/http/client_config.h"
 #include "model/relabel.h"
-#include "yaml/bind.h"
 
 enum scrape_protocol {
     SCRAPE_PROTO,

@@ -7,7 +7,7 @@
  * L2  Rules change between scrapes only: a change that comes in the middle of one waits for its end.
  * L3  Pages are unpacked and read in slices, between which the loop's other events get their turn: a bomb or a million lines
  *     delay nobody's start. Several may be in progress; each has an intake.
- * L4  Most targets are plain: an address, no credentials, no proxy. They are asked on a line of their own (io/http_line.h); what
+ * L4  Most targets are plain: an address, no credentials, no proxy. They are asked on a line of their own (io/http_client/keepalive_client.h); what
  *     it cannot do, the HTTP client does. A target that the line did not reach is the client's until that has reached it.
  * L5  A body has memory only once its first bytes are there; buffers are handed from one target to the next.
  * L6  When descriptors run short, a target that answered has the largest share to find one in, and one that failed the least.
@@ -19,19 +19,19 @@
 #include "base/num.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
-#include "io/clock_io.h"
-#include "io/http_client.h"
-#include "io/http_line.h"
-#include "io/service.h"
-#include "io/thread.h"
+#include "base/wire/unpack.h"
+#include "io/http_client/http_client.h"
+#include "io/http_client/keepalive_client.h"
+#include "io/os/clock_io.h"
+#include "io/os/systemd.h"
+#include "io/os/thread.h"
 #include "model/duration.h"
 #include "model/sample.h"
-#include "scrape/content_int.h"
-#include "scrape/intake_int.h"
-#include "scrape/missed_int.h"
+#include "scrape/append_int.h"
+#include "scrape/content_type_int.h"
+#include "scrape/restart_staleness_int.h"
 #include "scrape/schedule_int.h"
 #include "scrape/series_int.h"
-#include "wire/unpack.h"
 
 #include <malloc.h>
 #include <math.h>

@@ -10,10 +10,10 @@
 #ifndef TOCSIN_SCRAPE_SCRAPE_IO_H
 #define TOCSIN_SCRAPE_SCRAPE_IO_H
 
-#include "io/loop.h"
-#include "io/mailbox.h"
+#include "io/os/loop.h"
+#include "io/os/mailbox.h"
+#include "model/storage/storage.h"
 #include "scrape/scrape.h"
-#include "storage/storage.h"
 
 struct scraper;
 struct scraper_options {

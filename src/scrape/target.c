@@ -2,8 +2,8 @@
 
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/url/url.h"
 #include "base/utf8.h"
-#include "http/url.h"
 #include "model/duration.h"
 #include "model/relabel.h"
 

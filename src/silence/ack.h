@@ -10,7 +10,7 @@
  * The comparison uses the creation time, and not the start time that the alert had then, because
  * the servers of a Prometheus HA pair report different start times for the same firing.
  *
- * Coverage only suppresses repeated notifications (see notify/stages.c). An acknowledged alert is
+ * Coverage only suppresses repeated notifications (see dispatch/notify/stages.c). An acknowledged alert is
  * not muted, so first notifications, resolved notifications and inhibition are unaffected.
  *
  * The record is a silence whose matchers contradict each other and whose annotations hold the

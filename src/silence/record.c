@@ -9,12 +9,12 @@
 #include "silence/record_int.h"
 
 #include "base/mem.h"
+#include "base/regex/effort.h"
 #include "base/utf8.h"
+#include "base/wire/pb.h"
+#include "base/wire/pb_time.h"
+#include "base/wire/varint.h"
 #include "model/matcher_effort.h"
-#include "regex/effort.h"
-#include "wire/pb.h"
-#include "wire/pb_time.h"
-#include "wire/varint.h"
 
 enum { /* field numbers */
        MESH_SILENCE = 1,

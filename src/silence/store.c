@@ -9,13 +9,13 @@
  * S5  A command only plans; what it planned is put in place by silence_store_apply(). */
 #include "silence/store_int.h"
 
+#include "base/crypto/ids.h"
 #include "base/mem.h"
+#include "base/regex/effort.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
-#include "crypto/ids.h"
-#include "regex/effort.h"
-#include "wire/pb_time.h"
-#include "wire/varint.h"
+#include "base/wire/pb_time.h"
+#include "base/wire/varint.h"
 
 static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet */
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };

@@ -2,7 +2,7 @@
 #include "tsdb/db_int.h"
 
 #include "base/stopwatch.h"
-#include "block/compact.h"
+#include "tsdb/block/compact.h"
 
 #include <stdlib.h>
 

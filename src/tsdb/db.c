@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "storage/merge.h"
+#include "model/storage/merge.h"
 
 #define MAX_BLOCK_MS  (31 * 24 * 3600 * INT64_C(1000))
 #define STALLED_BYTES (256u << 20)

@@ -11,8 +11,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
-#include "block/compact.h"
-#include "tsdb/unsent_int.h"
+#include "tsdb/block/compact.h"
+#include "tsdb/wal_retention_int.h"
 
 static bool stopped(const _Atomic bool *stop)
 {

@@ -1,4 +1,4 @@
-/* Compaction and retention policy of the TSDB. The choice of blocks is made by block/planner.c;
+/* Compaction and retention policy of the TSDB. The choice of blocks is made by tsdb/block/planner.c;
  * this file supplies the ranges and keeps apart the classes of blocks that must not be merged. */
 #include "tsdb/plan_int.h"
 

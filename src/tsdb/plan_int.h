@@ -3,7 +3,7 @@
 #ifndef TOCSIN_TSDB_PLAN_INT_H
 #define TOCSIN_TSDB_PLAN_INT_H
 
-#include "block/planner.h"
+#include "tsdb/block/planner.h"
 
 /* The block durations in milliseconds, in ascending order. */
 struct plan_ranges {
@@ -14,7 +14,7 @@ struct plan_ranges {
 /* Returns block_ms, followed by its multiples by 3, 9, 27 and so on that do not exceed max_ms. */
 struct plan_ranges plan_ranges_make(int64_t block_ms, int64_t max_ms);
 
-/* Chooses the next compaction among n blocks that are sorted by start time (see block/planner.h).
+/* Chooses the next compaction among n blocks that are sorted by start time (see tsdb/block/planner.h).
  * `overlapping` allows overlapping blocks to be merged.
  *
  * Stores the indexes of the chosen blocks in ascending order in `out`, which has room for n, and

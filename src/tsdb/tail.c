@@ -1,20 +1,20 @@
-/* The log as a stream (storage/tail.h).
+/* The log as a stream (model/storage/tail.h).
  *
  * T1  Only what the writer says is in the file is read: records up to there are whole, so a live segment is read like a
  *     finished one.
  * T2  Before the place where the tail begins only series and metadata are given.
  * T3  When a checkpoint appears, its series are given again under its number, and then that what was not given again is
  *     gone.
- * T4  For a segment that was removed its outline is read (unsent_int.h). If the segment was set aside as well, the outline only
+ * T4  For a segment that was removed its outline is read (wal_retention_int.h). If the segment was set aside as well, the outline only
  *     tells the series, which no checkpoint may have any more.
  * T5  What is damaged or missing is left out, to the end of its segment, and told as skipped. Other errors may pass, and are the caller's.
  *
  * Memory: one record, or one outline. */
 #include "base/log.h"
 #include "base/mem.h"
-#include "tsdb/outline_int.h"
-#include "tsdb/unsent_int.h"
 #include "tsdb/wal/checkpoint_int.h"
+#include "tsdb/wal_retention_int.h"
+#include "tsdb/wal_summary_int.h"
 
 #define IDLE_RECORDS 1024 /* that give nothing, before the reader has its turn again */
 

@@ -2,8 +2,8 @@
 #include "tsdb/tools.h"
 
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
-#include "block/chunkenc/histogram.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/histogram.h"
 #include "tsdb/db_int.h"
 
 /* ---- list ---- */

@@ -15,9 +15,9 @@
 #include "base/fs.h"
 #include "base/metric.h"
 #include "base/rng.h"
-#include "block/ulid.h"
-#include "storage/admin.h"
-#include "storage/tail.h"
+#include "model/storage/admin.h"
+#include "model/storage/tail.h"
+#include "tsdb/block/ulid.h"
 
 struct tsdb;
 
@@ -61,7 +61,8 @@ MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb
                           struct err *err);
 /* All queriers and appenders have ended. Writes the snapshot if asked for. */
 void tsdb_close(struct tsdb *db);
-struct storage *tsdb_storage(struct tsdb *db); /* it answers the operator, too: storage/admin.h */
+struct storage *tsdb_storage(
+    struct tsdb *db); /* it answers the operator, too: model/storage/admin.h */
 /* The times of which it has nothing: all before its oldest sample, and stretches of `least_ms` or more that follow a block. Any thread. */
 struct tsdb_hole {
     int64_t mint, maxt; /* closed */
@@ -87,7 +88,7 @@ MUST_CHECK bool tsdb_catch_up(struct tsdb *db, struct err *err);
 /* Adds prometheus_tsdb_* and tocsin_tsdb_*. */
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r);
 
-/* The log from a place on (storage/tail.h); NULL: from now on. */
+/* The log from a place on (model/storage/tail.h); NULL: from now on. */
 MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out,
                                struct err *err);
 struct tail_place tsdb_tail_end(struct tsdb *db); /* now */

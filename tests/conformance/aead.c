@@ -1,7 +1,7 @@
 /* AES-GCM as the mesh uses it: the sealed parts of the computed packets and streams open to their plain
  * text and seal to the same bytes. */
-#include "crypto/aead.h"
-#include "lib/shared.h"
+#include "base/crypto/aead.h"
+#include "lib/cases.h"
 
 #include <stdio.h>
 
@@ -13,7 +13,7 @@ static void check_unit(const char *what, struct aead *a, struct str unit, struct
 {
     struct buf padded = { 0 }, opened = { 0 }, sealed = { 0 };
     if (unit.n < UNIT_HEAD_BYTES) {
-        shared_fail(what, "unit is too short");
+        cases_fail(what, "unit is too short");
         return;
     }
     buf_str(&padded, plain);
@@ -25,13 +25,13 @@ static void check_unit(const char *what, struct aead *a, struct str unit, struct
     struct str body = str_from(unit, UNIT_HEAD_BYTES);
     aead_seal(a, nonce, aad, buf_view(&padded), &sealed);
     if (!aead_open(a, nonce, aad, body, &opened))
-        shared_fail(what, "does not open");
+        cases_fail(what, "does not open");
     else if (!str_eq(buf_view(&opened), buf_view(&padded)))
-        shared_fail(what, "opens to other bytes");
+        cases_fail(what, "opens to other bytes");
     else if (!str_eq(buf_view(&sealed), body))
-        shared_fail(what, "seals to other bytes");
+        cases_fail(what, "seals to other bytes");
     else
-        shared_pass();
+        cases_pass();
     buf_deinit(&padded);
     buf_deinit(&opened);
     buf_deinit(&sealed);
@@ -41,17 +41,17 @@ static void run_case(const json_t *value, size_t number)
 {
     char what[48];
     struct buf key = { 0 }, plain = { 0 }, packet = { 0 }, stream = { 0 }, aad = { 0 };
-    struct str label = shared_get_str(value, "label");
+    struct str label = cases_get_str(value, "label");
     size_t label_head = label.n ? 2 + label.n : 0;
     struct err err = { 0 };
-    bool hex = shared_unhex(shared_get_str(value, "key_hex"), &key) &&
-               shared_unhex(shared_get_str(value, "plain_hex"), &plain) &&
-               shared_unhex(shared_get_str(value, "packet_hex"), &packet) &&
-               shared_unhex(shared_get_str(value, "stream_hex"), &stream);
+    bool hex = cases_unhex(cases_get_str(value, "key_hex"), &key) &&
+               cases_unhex(cases_get_str(value, "plain_hex"), &plain) &&
+               cases_unhex(cases_get_str(value, "packet_hex"), &packet) &&
+               cases_unhex(cases_get_str(value, "stream_hex"), &stream);
     struct aead *a = hex ? aead_new(buf_view(&key), &err) : NULL;
     snprintf(what, sizeof what, "%zu", number);
     if (!a) {
-        shared_fail(what, "%s", hex ? err.text : "no hex");
+        cases_fail(what, "%s", hex ? err.text : "no hex");
     } else {
         snprintf(what, sizeof what, "%zu packet", number);
         check_unit(what, a, str_from(buf_view(&packet), label_head), label, buf_view(&plain));
@@ -72,10 +72,10 @@ static void run_case(const json_t *value, size_t number)
 int main(void)
 {
     crypto_init();
-    shared_begin("aead");
-    json_t *cases = shared_json("gossip/encryption_computed.json");
+    cases_begin("aead");
+    json_t *cases = cases_json("gossip/encryption_computed.json");
     for (size_t i = 0; i < json_array_size(cases); i++)
         run_case(json_array_get(cases, i), i);
     json_decref(cases);
-    return shared_finish();
+    return cases_finish();
 }

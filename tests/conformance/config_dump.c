@@ -1,9 +1,9 @@
 /* The configuration that the server shows is the one that 0.34 shows for the same file, text for text
  * (conformance/alertmanager/configs/dumps.jsonl). And what is shown can be loaded: for every valid file of the folder, the dump of
  * the dump is the dump. */
-#include "config/config.h"
-#include "io/fs_posix.h"
-#include "lib/shared.h"
+#include "io/os/fs_posix.h"
+#include "lib/cases.h"
+#include "server/config/config.h"
 
 #include <stdio.h>
 
@@ -31,9 +31,9 @@ static bool dump(struct str text, struct buf *out, struct err *err)
 
 static bool read_case(const json_t *value, char path[512], struct buf *text)
 {
-    struct str file = shared_get_str(value, "file");
+    struct str file = cases_get_str(value, "file");
     snprintf(path, 512, "alertmanager/%.*s", STR_ARG(file));
-    return shared_read(path, text);
+    return cases_read(path, text);
 }
 
 static void first_difference(const char *path, struct str want, struct str got)
@@ -45,7 +45,7 @@ static void first_difference(const char *path, struct str want, struct str got)
         more_a = str_split(&want, '\n', &a);
         more_b = str_split(&got, '\n', &b);
     } while (more_a && more_b && str_eq(a, b));
-    shared_fail(path, "`%.*s`, not `%.*s`", STR_ARG(b), STR_ARG(a));
+    cases_fail(path, "`%.*s`, not `%.*s`", STR_ARG(b), STR_ARG(a));
 }
 
 static void as_recorded(const json_t *value, size_t line, void *arg)
@@ -53,15 +53,15 @@ static void as_recorded(const json_t *value, size_t line, void *arg)
     char path[512];
     struct buf text = { 0 }, shown = { 0 };
     struct err err = { 0 };
-    struct str want = shared_get_str(value, "original");
+    struct str want = cases_get_str(value, "original");
     (void)line, (void)arg;
     if (read_case(value, path, &text)) {
         if (!dump(buf_view(&text), &shown, &err))
-            shared_fail(path, "%s", err.text);
+            cases_fail(path, "%s", err.text);
         else if (!str_eq(buf_view(&shown), want))
             first_difference(path, want, buf_view(&shown));
         else
-            shared_pass();
+            cases_pass();
     }
     buf_deinit(&text);
     buf_deinit(&shown);
@@ -88,15 +88,15 @@ static void shown_again(const json_t *value, size_t line, void *arg)
     struct buf text = { 0 }, shown = { 0 }, again = { 0 };
     struct err err = { 0 };
     (void)line, (void)arg;
-    if (shared_get_bool(value, "valid", false) && read_case(value, path, &text)) {
+    if (cases_get_bool(value, "valid", false) && read_case(value, path, &text)) {
         if (!dump(buf_view(&text), &shown, &err))
-            shared_fail(path, "%s", err.text);
+            cases_fail(path, "%s", err.text);
         else if (!dump_shown(buf_view(&shown), &again, &err))
-            shared_fail(path, "what is shown is refused: %s", err.text);
+            cases_fail(path, "what is shown is refused: %s", err.text);
         else if (!str_eq(buf_view(&shown), buf_view(&again)))
             first_difference(path, buf_view(&shown), buf_view(&again));
         else
-            shared_pass();
+            cases_pass();
     }
     buf_deinit(&text);
     buf_deinit(&shown);
@@ -105,8 +105,8 @@ static void shown_again(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("config_dump");
-    shared_jsonl("alertmanager/configs/dumps.jsonl", as_recorded, NULL);
-    shared_jsonl("alertmanager/configs/cases.jsonl", shown_again, NULL);
-    return shared_finish();
+    cases_begin("config_dump");
+    cases_jsonl("alertmanager/configs/dumps.jsonl", as_recorded, NULL);
+    cases_jsonl("alertmanager/configs/cases.jsonl", shown_again, NULL);
+    return cases_finish();
 }

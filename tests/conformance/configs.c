@@ -1,9 +1,9 @@
 /* Configuration files that upstream takes or refuses (conformance/alertmanager/configs): the verdict must agree, and a
  * refusal must carry the case's gist. Template globs belong to the verdict, as in `amtool check-config`. */
 #include "base/glob.h"
-#include "config/config.h"
-#include "io/fs_posix.h"
-#include "lib/shared.h"
+#include "io/os/fs_posix.h"
+#include "lib/cases.h"
+#include "server/config/config.h"
 
 #include <stdio.h>
 
@@ -28,13 +28,13 @@ static void run(const json_t *value, size_t line, void *arg)
 {
     (void)line;
     (void)arg;
-    struct str file = shared_get_str(value, "file"), gist = shared_get_str(value, "error_gist");
-    bool valid = shared_get_bool(value, "valid", false);
+    struct str file = cases_get_str(value, "file"), gist = cases_get_str(value, "error_gist");
+    bool valid = cases_get_bool(value, "valid", false);
     char path[512];
     struct buf text = { 0 };
     struct err err = { 0 };
     snprintf(path, sizeof path, "alertmanager/%.*s", STR_ARG(file));
-    if (!shared_read(path, &text))
+    if (!cases_read(path, &text))
         return;
     bool ok = load(buf_view(&text), str_c(path), &err);
     bool carried = !gist.n || str_contains(err_text(&err), gist);
@@ -43,19 +43,19 @@ static void run(const json_t *value, size_t line, void *arg)
         gists_carried += !ok && carried;
     }
     if (ok != valid)
-        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
-                    ok ? "was taken" : err.text);
+        cases_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
+                   ok ? "was taken" : err.text);
     else if (!ok && !carried)
-        shared_fail(path, "says \"%s\", not \"%.*s\"", err.text, STR_ARG(gist));
+        cases_fail(path, "says \"%s\", not \"%.*s\"", err.text, STR_ARG(gist));
     else
-        shared_pass();
+        cases_pass();
     buf_deinit(&text);
 }
 
 int main(void)
 {
-    shared_begin("configs");
-    shared_jsonl("alertmanager/configs/cases.jsonl", run, NULL);
+    cases_begin("configs");
+    cases_jsonl("alertmanager/configs/cases.jsonl", run, NULL);
     printf("%zu of %zu refusals carry their gist\n", gists_carried, gists);
-    return shared_finish();
+    return cases_finish();
 }

@@ -1,11 +1,11 @@
 /* Scrape bodies and what a real server made of them, as far as the parser decides it: cases with a scrape configuration or
  * another status than 200 are the scraper's. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 
 #include "base/base64.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "expfmt/parse.h"
+#include "model/expfmt/parse.h"
 #include "model/sample.h"
 
 #include <math.h>
@@ -134,7 +134,7 @@ static bool same_labels(const json_t *want, struct labels got)
         if (text[0] == '<')
             continue; /* the target's */
         if (!str_eq(labels_get(got, str_of(name, json_object_size(want) ? strlen(name) : 0)),
-                    shared_get_str(want, name)))
+                    cases_get_str(want, name)))
             return false;
         n++;
     }
@@ -164,13 +164,13 @@ static bool same_metadata(struct parsed *p, const json_t *want, const char **why
 {
     for (size_t i = 0; i < json_array_size(want); i++) {
         const json_t *w = json_array_get(want, i);
-        struct str family = shared_get_str(w, "metric");
+        struct str family = cases_get_str(w, "metric");
         bool found = false;
         for (size_t k = 0; k < p->metas_n; k++) {
             const struct meta *m = &p->metas[k];
-            found |= str_eq(m->family, family) && str_eq(m->type, shared_get_str(w, "type")) &&
-                     str_eq(m->help, shared_get_str(w, "help")) &&
-                     str_eq(m->unit, shared_get_str(w, "unit"));
+            found |= str_eq(m->family, family) && str_eq(m->type, cases_get_str(w, "type")) &&
+                     str_eq(m->help, cases_get_str(w, "help")) &&
+                     str_eq(m->unit, cases_get_str(w, "unit"));
         }
         if (!found) {
             *why = json_string_value(json_object_get(w, "metric"));
@@ -247,24 +247,24 @@ static void run_case(const json_t *c, size_t line, void *arg)
     struct arena a;
     struct parsed p = { 0 };
     const json_t *config = json_object_get(c, "scrape_config");
-    buf_printf(&name, "%.*s %.*s", STR_ARG(shared_get_str(c, "id")),
-               STR_ARG(shared_get_str(c, "note")));
-    if (!syntax_of(shared_get_str(c, "content_type"), &syntax) || !only_native(config) ||
-        conflicts(c) || shared_get_int(c, "http_status", 200) != 200 ||
+    buf_printf(&name, "%.*s %.*s", STR_ARG(cases_get_str(c, "id")),
+               STR_ARG(cases_get_str(c, "note")));
+    if (!syntax_of(cases_get_str(c, "content_type"), &syntax) || !only_native(config) ||
+        conflicts(c) || cases_get_int(c, "http_status", 200) != 200 ||
         json_object_get(c, "content_encoding")) {
         /* The case is about HTTP or scrape options, not about the parser. */
     } else {
         if (json_object_get(c, "body"))
-            buf_str(&body, shared_get_str(c, "body"));
-        else if (!base64_decode(shared_get_str(c, "body_b64"), BASE64_STD, &body))
-            shared_fail(name.p, "no base64");
+            buf_str(&body, cases_get_str(c, "body"));
+        else if (!base64_decode(cases_get_str(c, "body_b64"), BASE64_STD, &body))
+            cases_fail(name.p, "no base64");
         arena_init(&a, ARENA_NO_LIMIT);
         bool ok = parse(syntax, config != NULL, buf_view(&body), &a, &p, &err);
         const char *why = judge(c, &p, ok, &err);
         if (why)
-            shared_fail(name.p, "%s", why);
+            cases_fail(name.p, "%s", why);
         else
-            shared_pass();
+            cases_pass();
         arena_deinit(&a);
     }
     mem_free(p.samples);
@@ -275,7 +275,7 @@ static void run_case(const json_t *c, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("exposition");
-    shared_jsonl("prometheus/exposition.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("exposition");
+    cases_jsonl("prometheus/exposition.jsonl", run_case, NULL);
+    return cases_finish();
 }

@@ -1,5 +1,5 @@
 /* Label sets as clients post them: what is kept of them, and both hashes. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 #include "model/labels.h"
 
 #include <inttypes.h>
@@ -29,13 +29,13 @@ static void run_case(const json_t *value, size_t line, void *arg)
     buf_printf(&what, "line %zu", line);
     fingerprint_write(&print, labels_fingerprint(given));
     buf_u64(&hash, labels_nflog_hash(given));
-    struct str want_hash = shared_get_str(value, "nflog_hash");
+    struct str want_hash = cases_get_str(value, "nflog_hash");
     if (!labels_eq(given, stored))
-        shared_fail(what.p, "kept other labels");
+        cases_fail(what.p, "kept other labels");
     else if (want_hash.p != NULL && !str_eq(buf_view(&hash), want_hash))
-        shared_fail(what.p, "nflog hash %s, want %.*s", hash.p, STR_ARG(want_hash));
+        cases_fail(what.p, "nflog hash %s, want %.*s", hash.p, STR_ARG(want_hash));
     else
-        shared_check_str(what.p, buf_view(&print), shared_get_str(value, "fingerprint"));
+        cases_check_str(what.p, buf_view(&print), cases_get_str(value, "fingerprint"));
     buf_deinit(&print);
     buf_deinit(&hash);
     buf_deinit(&what);
@@ -43,7 +43,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("fingerprints");
-    shared_jsonl("alertmanager/fingerprints.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("fingerprints");
+    cases_jsonl("alertmanager/fingerprints.jsonl", run_case, NULL);
+    return cases_finish();
 }

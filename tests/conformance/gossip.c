@@ -6,10 +6,10 @@
 #include "gossip/packet_int.h"
 #include "gossip/tls_frame_int.h"
 
+#include "base/crypto/aead.h"
 #include "base/mem.h"
-#include "crypto/aead.h"
-#include "lib/shared.h"
-#include "wire/lzw.h"
+#include "base/wire/lzw.h"
+#include "lib/cases.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,9 +31,9 @@ static bool wrong(const char *fmt, ...)
 static void verdict(const char *what)
 {
     if (why[0] == '\0')
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(what, "%s", why);
+        cases_fail(what, "%s", why);
     why[0] = '\0';
 }
 
@@ -50,7 +50,7 @@ static bool same_str(const json_t *fields, const char *key, struct str got)
 
 static bool same_int(const json_t *fields, const char *key, int64_t got)
 {
-    int64_t want = shared_get_int(fields, key, 0);
+    int64_t want = cases_get_int(fields, key, 0);
     return got == want || wrong("%s is %lld, should be %lld", key, (long long)got, (long long)want);
 }
 
@@ -60,7 +60,7 @@ static bool same_bin(const json_t *fields, const char *key, struct str got, bool
     struct buf want = { 0 };
     bool ok = json_is_null(json_object_get(fields, key)) == nil || wrong("%s: nil or not", key);
     if (ok && !nil)
-        ok = (shared_unhex(shared_get_str(fields, key), &want) && str_eq(got, buf_view(&want))) ||
+        ok = (cases_unhex(cases_get_str(fields, key), &want) && str_eq(got, buf_view(&want))) ||
              wrong("%s differs", key);
     buf_deinit(&want);
     return ok;
@@ -70,7 +70,7 @@ static bool same_ip(const json_t *fields, const char *key, struct str got)
 {
     struct gossip_addr a;
     char text[GOSSIP_ADDR_TEXT_MAX], want[GOSSIP_ADDR_TEXT_MAX];
-    struct str dotted = shared_get_str(fields, key);
+    struct str dotted = cases_get_str(fields, key);
     if (dotted.p == NULL)
         return got.n == 0 || wrong("%s is there", key);
     if (!msg_addr(got, 1, 1, &a))
@@ -136,7 +136,7 @@ static bool check_push_pull(struct str unit, const json_t *want)
     msg_push_pull_encode(&again, &header);
     bool ok = same_int(fields, "Nodes", header.nodes) &&
               same_int(fields, "UserStateLen", header.user_state_bytes) &&
-              (header.join == shared_get_bool(fields, "Join", false) || wrong("Join"));
+              (header.join == cases_get_bool(fields, "Join", false) || wrong("Join"));
     for (size_t i = 0; ok && i < (size_t)header.nodes; i++) {
         struct msg_node m;
         ok = msg_node_decode(str_from(unit, at), &m, &used) == MSG_OK &&
@@ -177,7 +177,7 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     struct str body = str_from(unit, 1);
     struct buf again = { 0 };
     bool ok;
-    if (type >= ARRAY_LEN(names) || !str_eq(shared_get_str(want, "type"), str_c(names[type])))
+    if (type >= ARRAY_LEN(names) || !str_eq(cases_get_str(want, "type"), str_c(names[type])))
         return wrong("type is %d", type);
     switch ((enum message_type)type) {
     case MSG_PING: {
@@ -194,7 +194,7 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
              same_int(f, "SeqNo", m.seq) && same_ip(f, "SourceAddr", m.source_addr) &&
              same_str(f, "SourceNode", m.source_node) && same_int(f, "SourcePort", m.source_port) &&
              same_ip(f, "Target", m.target) && same_int(f, "Port", m.port) &&
-             m.nack == shared_get_bool(f, "Nack", false);
+             m.nack == cases_get_bool(f, "Nack", false);
         msg_indirect_ping_encode(&again, &m);
         break;
     }
@@ -346,8 +346,8 @@ static bool is_sound(const json_t *want)
                  *p;
     size_t i;
     if (json_object_get(want, "garbage_on_purpose") || json_object_get(want, "undecodable") ||
-        !shared_get_bool(want, "crc_ok", true) || shared_get_int(want, "trailing", 0) < 0 ||
-        str_eq(shared_get_str(want, "type"), STR("empty")))
+        !cases_get_bool(want, "crc_ok", true) || cases_get_int(want, "trailing", 0) < 0 ||
+        str_eq(cases_get_str(want, "type"), STR("empty")))
         return false;
     json_array_foreach (parts, i, p)
         if (!is_sound(p))
@@ -380,7 +380,7 @@ static bool check_packet(struct str packet, const json_t *want)
 {
     const json_t *inner = want;
     struct str plain;
-    bool crc = str_eq(shared_get_str(want, "type"), STR("hasCrc"));
+    bool crc = str_eq(cases_get_str(want, "type"), STR("hasCrc"));
     if (crc)
         inner = json_object_get(want, "inner");
     if (packet_open(&plain_seal, &scratch, packet, &plain) != UNSEAL_OK)
@@ -405,7 +405,7 @@ static bool check_packet(struct str packet, const json_t *want)
 
 static void run_packets(void)
 {
-    json_t *index = shared_json("gossip/packets/index.json");
+    json_t *index = cases_json("gossip/packets/index.json");
     size_t i;
     const json_t *e;
     json_array_foreach (index, i, e) {
@@ -413,7 +413,7 @@ static void run_packets(void)
         struct buf file = { 0 }, hex = { 0 };
         snprintf(path, sizeof path, "gossip/packets/%s",
                  json_string_value(json_object_get(e, "file")));
-        if (shared_read(path, &file) && shared_unhex(shared_get_str(e, "hex"), &hex)) {
+        if (cases_read(path, &file) && cases_unhex(cases_get_str(e, "hex"), &hex)) {
             if (str_eq(buf_view(&file), buf_view(&hex)))
                 (void)check_packet(buf_view(&file), json_object_get(e, "decoded"));
             else
@@ -432,7 +432,7 @@ static void run_udp(const json_t *value, size_t line, void *arg)
     char what[128];
     snprintf(what, sizeof what, "%s:%zu %s", (const char *)arg, line,
              json_string_value(json_object_get(value, "kind")));
-    if (shared_unhex(shared_get_str(value, "hex"), &packet))
+    if (cases_unhex(cases_get_str(value, "hex"), &packet))
         (void)check_packet(buf_view(&packet), json_object_get(value, "decoded"));
     else
         (void)wrong("bad hex");
@@ -448,13 +448,13 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
     struct buf packet = { 0 };
     char what[64];
     snprintf(what, sizeof what, "peer-packets:%zu", line);
-    if (!shared_unhex(shared_get_str(value, "hex"), &packet)) {
+    if (!cases_unhex(cases_get_str(value, "hex"), &packet)) {
         (void)wrong("bad hex");
     } else {
         struct str plain;
         struct packet_parts parts = { 0 };
         struct packet_walk walk = { .scratch = &scratch, .visit = collect, .arg = &parts };
-        bool from_upstream = str_eq(shared_get_str(value, "dir"), STR("from-alertmanager"));
+        bool from_upstream = str_eq(cases_get_str(value, "dir"), STR("from-alertmanager"));
         enum unseal opened = packet_open(&plain_seal, &scratch, buf_view(&packet), &plain);
         if (opened == UNSEAL_OK)
             packet_walk(&walk, plain);
@@ -519,7 +519,7 @@ static void check_direction(const char *what, const char *side, struct str bytes
 {
     char name[160];
     snprintf(name, sizeof name, "%s %s", what, side);
-    if (str_eq(shared_get_str(want, "type"), STR("empty")))
+    if (str_eq(cases_get_str(want, "type"), STR("empty")))
         (void)(bytes.n == 0 || wrong("should be empty"));
     else
         (void)check_stream(bytes, want, accepted);
@@ -531,9 +531,9 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
     char what[128];
     struct buf request = { 0 }, response = { 0 };
     snprintf(what, sizeof what, "%s:%zu", (const char *)arg, line);
-    if (!shared_unhex(shared_get_str(value, "request_hex"), &request) ||
-        !shared_unhex(shared_get_str(value, "response_hex"), &response)) {
-        shared_fail(what, "bad hex");
+    if (!cases_unhex(cases_get_str(value, "request_hex"), &request) ||
+        !cases_unhex(cases_get_str(value, "response_hex"), &response)) {
+        cases_fail(what, "bad hex");
     } else {
         check_direction(what, "request", buf_view(&request), json_object_get(value, "request"),
                         true);
@@ -550,7 +550,7 @@ static void check_refusal(const char *what, struct str request, const json_t *re
     struct stream_reader r;
     enum stream_result result = read_stream(&r, &plain_seal, request, SIZE_MAX / 2, true);
     const json_t *err = json_object_get(json_object_get(response, "inner"), "fields");
-    struct str text = shared_get_str(err, "Error");
+    struct str text = cases_get_str(err, "Error");
     if (text.p != NULL)
         (void)((result == STREAM_OUTER && str_eq(str_c(r.why), text)) ||
                wrong("err is not \"%.*s\"", STR_ARG(text)));
@@ -563,7 +563,7 @@ static void check_refusal(const char *what, struct str request, const json_t *re
 
 static void run_streams(void)
 {
-    json_t *index = shared_json("gossip/streams/index.json");
+    json_t *index = cases_json("gossip/streams/index.json");
     size_t i;
     const json_t *e;
     json_array_foreach (index, i, e) {
@@ -574,13 +574,13 @@ static void run_streams(void)
         bool peer = json_object_get(e, "request_hex") != NULL, ok;
         snprintf(name, sizeof name, "%s", json_string_value(json_object_get(e, "name")));
         if (peer) {
-            ok = shared_unhex(shared_get_str(e, "request_hex"), &request) &&
-                 shared_unhex(shared_get_str(e, "response_hex"), &response);
+            ok = cases_unhex(cases_get_str(e, "request_hex"), &request) &&
+                 cases_unhex(cases_get_str(e, "response_hex"), &response);
         } else {
             snprintf(path, sizeof path, "gossip/streams/%s.request.bin", name);
-            ok = shared_read(path, &request);
+            ok = cases_read(path, &request);
             snprintf(path, sizeof path, "gossip/streams/%s.response.bin", name);
-            ok = ok && shared_read(path, &response);
+            ok = ok && cases_read(path, &response);
         }
         if (ok) {
             reencode = !peer;
@@ -603,9 +603,9 @@ static void run_large_state(void)
     struct buf response = { 0 }, plain = { 0 };
     char path[256];
     snprintf(path, sizeof path, "%spushpull-large.response.bin", dir);
-    bool ok = shared_read(path, &response);
+    bool ok = cases_read(path, &response);
     snprintf(path, sizeof path, "%spushpull-large.response.plain.bin", dir);
-    if (ok && shared_read(path, &plain)) {
+    if (ok && cases_read(path, &plain)) {
         struct stream_reader r;
         struct buf again = { 0 };
         enum stream_result result = read_stream(&r, &plain_seal, buf_view(&response), 1460, false);
@@ -628,8 +628,8 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
     struct err err;
     char what[64];
     snprintf(what, sizeof what, "lzw:%zu", line);
-    if (!shared_unhex(shared_get_str(value, "plain_hex"), &plain) ||
-        !shared_unhex(shared_get_str(value, "lzw_hex"), &packed)) {
+    if (!cases_unhex(cases_get_str(value, "plain_hex"), &plain) ||
+        !cases_unhex(cases_get_str(value, "lzw_hex"), &packed)) {
         (void)wrong("bad hex");
     } else {
         (void)((lzw_decode(buf_view(&packed), GOSSIP_STREAM_BYTES_MAX, &got, &err) &&
@@ -656,9 +656,9 @@ static void run_frame(const json_t *value, size_t line, void *arg)
     const char *reason = "";
     char what[64];
     snprintf(what, sizeof what, "tls_frames:%zu", line);
-    bool packet = str_eq(shared_get_str(value, "kind"), STR("PACKET"));
-    if (!shared_unhex(shared_get_str(value, "hex"), &frame) ||
-        !shared_unhex(shared_get_str(value, "msg_hex"), &msg)) {
+    bool packet = str_eq(cases_get_str(value, "kind"), STR("PACKET"));
+    if (!cases_unhex(cases_get_str(value, "hex"), &frame) ||
+        !cases_unhex(cases_get_str(value, "msg_hex"), &msg)) {
         (void)wrong("bad hex");
     } else {
         for (size_t n = 0; n < frame.n; n++)
@@ -678,7 +678,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
         if (packet && json_object_get(value, "msg") && !is_sound(json_object_get(value, "msg"))) {
             check_damaged(f.msg);
         } else if (packet && json_object_get(value, "msg")) {
-            bool canonical = str_eq(shared_get_str(value, "dir"), STR("from-alertmanager"));
+            bool canonical = str_eq(cases_get_str(value, "dir"), STR("from-alertmanager"));
             reencode = canonical;
             (void)check_packet(f.msg, json_object_get(value, "msg"));
             reencode = true;
@@ -703,7 +703,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
                         struct str packet, struct str stream)
 {
     struct err err;
-    struct str label = shared_get_str(e, "label");
+    struct str label = cases_get_str(e, "label");
     static const uint8_t other_key[32] = { 9, 9, 9 };
     struct str keys[2] = { key, str_of((const char *)other_key, 32) },
                swapped[2] = { keys[1], keys[0] };
@@ -774,20 +774,20 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
 
 static void run_encryption(void)
 {
-    json_t *cases = shared_json("gossip/encryption_computed.json");
+    json_t *cases = cases_json("gossip/encryption_computed.json");
     size_t i;
     const json_t *e;
     json_array_foreach (cases, i, e) {
         struct buf key = { 0 }, nonce = { 0 }, plain = { 0 }, packet = { 0 }, stream = { 0 };
         char what[64];
         snprintf(what, sizeof what, "encryption:%zu", i);
-        if (shared_unhex(shared_get_str(e, "key_hex"), &key) &&
-            shared_unhex(shared_get_str(e, "nonce_hex"), &nonce) && nonce.n == sizeof nonce_now &&
-            shared_unhex(shared_get_str(e, "plain_hex"), &plain) &&
-            shared_unhex(shared_get_str(e, "packet_hex"), &packet) &&
-            shared_unhex(shared_get_str(e, "stream_hex"), &stream)) {
+        if (cases_unhex(cases_get_str(e, "key_hex"), &key) &&
+            cases_unhex(cases_get_str(e, "nonce_hex"), &nonce) && nonce.n == sizeof nonce_now &&
+            cases_unhex(cases_get_str(e, "plain_hex"), &plain) &&
+            cases_unhex(cases_get_str(e, "packet_hex"), &packet) &&
+            cases_unhex(cases_get_str(e, "stream_hex"), &stream)) {
             memcpy(nonce_now, nonce.p, sizeof nonce_now);
-            check_crypt(e, buf_view(&key), (unsigned)shared_get_int(e, "version", 1),
+            check_crypt(e, buf_view(&key), (unsigned)cases_get_int(e, "version", 1),
                         buf_view(&plain), buf_view(&packet), buf_view(&stream));
         } else {
             (void)wrong("bad hex");
@@ -804,7 +804,7 @@ static void run_encryption(void)
 
 int main(void)
 {
-    shared_begin("gossip");
+    cases_begin("gossip");
     crypto_init();
     run_packets();
     static const char *const udp[] = { "gossip/three-node/udp.jsonl", "gossip/five-node/udp.jsonl",
@@ -812,22 +812,22 @@ int main(void)
     static const char *const tcp[] = { "gossip/three-node/tcp.jsonl", "gossip/five-node/tcp.jsonl",
                                        "gossip/refute-and-large-state/tcp.jsonl" };
     const size_t captures =
-        shared_are_external() ? ARRAY_LEN(udp) : 1; /* Only the first is bundled. */
+        cases_are_external() ? ARRAY_LEN(udp) : 1; /* Only the first is bundled. */
     for (size_t i = 0; i < captures; i++) {
         char name[128];
         snprintf(name, sizeof name, "%s", udp[i]);
-        shared_jsonl(udp[i], run_udp, name);
+        cases_jsonl(udp[i], run_udp, name);
         snprintf(name, sizeof name, "%s", tcp[i]);
-        shared_jsonl(tcp[i], run_tcp, name);
+        cases_jsonl(tcp[i], run_tcp, name);
     }
     run_streams();
-    shared_jsonl("gossip/streams/peer-packets.jsonl", run_peer_packet, NULL);
-    shared_jsonl("gossip/lzw.jsonl", run_lzw, NULL);
-    shared_jsonl("gossip/tls_frames.jsonl", run_frame, NULL);
-    if (shared_are_external()) {
+    cases_jsonl("gossip/streams/peer-packets.jsonl", run_peer_packet, NULL);
+    cases_jsonl("gossip/lzw.jsonl", run_lzw, NULL);
+    cases_jsonl("gossip/tls_frames.jsonl", run_frame, NULL);
+    if (cases_are_external()) {
         run_large_state();
         run_encryption();
     }
     packet_scratch_deinit(&scratch);
-    return shared_finish();
+    return cases_finish();
 }

@@ -1,7 +1,7 @@
 /* Inhibition against what the real program shows (conformance/alertmanager/inhibition.jsonl): alerts are posted in order,
  * then each expected one is asked for its state in a view, as GET /api/v2/alerts does. */
-#include "lib/alert_world.h"
-#include "lib/shared.h"
+#include "lib/alert_fixture.h"
+#include "lib/cases.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,9 +29,9 @@ static struct labels read_labels(struct alert_world *w, const json_t *object)
 
 static void post(struct alert_world *w, const json_t *alert)
 {
-    struct str ends = shared_get_str(alert, "ends");
+    struct str ends = cases_get_str(alert, "ends");
     int64_t ends_ms = 300000;
-    if (shared_get_bool(alert, "resolved", false))
+    if (cases_get_bool(alert, "resolved", false))
         ends_ms = 0;
     else if (ends.p && str_eq(ends, STR("later")))
         ends_ms = 600000;
@@ -53,9 +53,9 @@ static void add_silence(struct alert_world *w, const json_t *silence)
     struct matcher v[16] = { 0 };
     size_t i;
     json_array_foreach (matchers, i, m)
-        v[i] = (struct matcher){ .op = shared_get_bool(m, "isRegex", false) ? MATCH_RE : MATCH_EQ,
-                                 .name = shared_get_str(m, "name"),
-                                 .value = shared_get_str(m, "value") };
+        v[i] = (struct matcher){ .op = cases_get_bool(m, "isRegex", false) ? MATCH_RE : MATCH_EQ,
+                                 .name = cases_get_str(m, "name"),
+                                 .value = cases_get_str(m, "value") };
     struct matchers set = { v, json_array_size(matchers) };
     struct silence_spec spec = { .id = STR_EMPTY,
                                  .sets = &set,
@@ -68,25 +68,25 @@ static void add_silence(struct alert_world *w, const json_t *silence)
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
     if (!silence_store_set(w->silences, alert_world_wall(w), &spec, &w->rng, id, &changes, &err))
-        shared_fail("silence", "%.*s", STR_ARG(err_text(&err)));
+        cases_fail("silence", "%.*s", STR_ARG(err_text(&err)));
     silence_store_apply(w->silences, &changes);
     silence_changes_deinit(&changes);
 }
 
 static bool check_row(struct str id, const struct dispatch_alert_row *row, const json_t *want)
 {
-    bool suppressed = str_eq(shared_get_str(want, "state"), STR("suppressed"));
+    bool suppressed = str_eq(cases_get_str(want, "state"), STR("suppressed"));
     json_t *by = json_object_get(want, "inhibitedBy");
     struct buf hex = { 0 };
     fingerprint_write(&hex, row->inhibited_by);
     bool ok = row->inhibited == (json_array_size(by) > 0) &&
               (!row->inhibited ||
                str_eq(buf_view(&hex), str_c(json_string_value(json_array_get(by, 0))))) &&
-              (row->silenced_by_count > 0) == shared_get_bool(want, "silenced", false) &&
+              (row->silenced_by_count > 0) == cases_get_bool(want, "silenced", false) &&
               (row->inhibited || row->silenced_by_count) == suppressed;
     if (!ok)
-        shared_fail("inhibition", "%.*s: inhibited %d by %.*s, %u silences", STR_ARG(id),
-                    row->inhibited, STR_ARG(buf_view(&hex)), row->silenced_by_count);
+        cases_fail("inhibition", "%.*s: inhibited %d by %.*s, %u silences", STR_ARG(id),
+                   row->inhibited, STR_ARG(buf_view(&hex)), row->silenced_by_count);
     buf_deinit(&hex);
     return ok;
 }
@@ -95,7 +95,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 {
     (void)line;
     (void)arg;
-    struct str id = shared_get_str(value, "id");
+    struct str id = cases_get_str(value, "id");
     json_t *expected = json_object_get(value, "expected"), *item;
     if (!expected) /* The record is a remark, not a case. */
         return;
@@ -118,11 +118,11 @@ static void run_case(const json_t *value, size_t line, void *arg)
             if (v->alerts[k].alert->fp == labels_fingerprint(ls))
                 row = &v->alerts[k];
         if (!row)
-            shared_fail("inhibition", "%.*s: alert %zu is not there", STR_ARG(id), i);
+            cases_fail("inhibition", "%.*s: alert %zu is not there", STR_ARG(id), i);
         ok = ok && row && check_row(id, row, item);
     }
     if (ok)
-        shared_pass();
+        cases_pass();
     dispatch_view_release(v);
     alert_world_deinit(&w);
     free(config);
@@ -130,7 +130,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("inhibition");
-    shared_jsonl("alertmanager/inhibition.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("inhibition");
+    cases_jsonl("alertmanager/inhibition.jsonl", run_case, NULL);
+    return cases_finish();
 }

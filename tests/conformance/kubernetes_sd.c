@@ -1,7 +1,7 @@
 /* Objects of a Kubernetes API and the target groups of each role (conformance/prometheus/kubernetes_sd.json): every group with
  * its source, its labels and its targets, in any order. */
 #include "discovery/kubernetes/targets.h"
-#include "lib/shared.h"
+#include "lib/cases.h"
 
 static const struct {
     const char *list, *role;
@@ -53,7 +53,7 @@ static void check_role(const json_t *expected, const char *role, enum k8s_resour
     const json_t *groups = json_object_get(expected, role);
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *want = json_array_get(groups, i);
-        struct str source = shared_get_str(want, "source");
+        struct str source = cases_get_str(want, "source");
         struct str key = str_from(source, str_find_byte(source, '/') + 1);
         const struct k8s_object *o = map_get(stores->of[resource], key);
         struct arena a;
@@ -64,9 +64,9 @@ static void check_role(const json_t *expected, const char *role, enum k8s_resour
                                            ? group_draft_finish(&draft, &err)
                                            : NULL;
         if (g && same_group(g, want))
-            shared_pass();
+            cases_pass();
         else
-            shared_fail(source.p, g ? "other labels or targets" : "no group");
+            cases_fail(source.p, g ? "other labels or targets" : "no group");
         target_group_release(g);
         arena_deinit(&a);
     }
@@ -77,8 +77,8 @@ int main(void)
     static const struct kubernetes_attach attach;
     struct map maps[K8S_RESOURCES] = { 0 };
     struct k8s_stores stores = { .attach = &attach };
-    shared_begin("kubernetes_sd");
-    json_t *all = shared_json("prometheus/kubernetes_sd.json");
+    cases_begin("kubernetes_sd");
+    json_t *all = cases_json("prometheus/kubernetes_sd.json");
     for (size_t i = 0; all && i < ARRAY_LEN(kinds); i++) {
         const json_t *list = json_object_get(json_object_get(all, "objects"), kinds[i].list);
         struct map *objects = &maps[kinds[i].resource];
@@ -89,7 +89,7 @@ int main(void)
             if (o)
                 map_put(objects, o->key, o);
             else
-                shared_fail(kinds[i].list, "%s", err.text);
+                cases_fail(kinds[i].list, "%s", err.text);
         }
     }
     for (size_t i = 0; all && i < ARRAY_LEN(kinds); i++)
@@ -101,5 +101,5 @@ int main(void)
         map_deinit(&maps[i]);
     }
     json_decref(all);
-    return shared_finish();
+    return cases_finish();
 }

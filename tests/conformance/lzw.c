@@ -1,6 +1,6 @@
 /* Compressed units captured from Alertmanager: they decode, and encode again to the same bytes. */
-#include "wire/lzw.h"
-#include "lib/shared.h"
+#include "base/wire/lzw.h"
+#include "lib/cases.h"
 
 #include <stdio.h>
 
@@ -11,21 +11,21 @@ static void run_case(const json_t *value, size_t line, void *arg)
     snprintf(what, sizeof what, "line %zu", line);
     struct buf plain = { 0 }, packed = { 0 }, out = { 0 };
     struct err err;
-    bool hex = shared_unhex(shared_get_str(value, "plain_hex"), &plain) &&
-               shared_unhex(shared_get_str(value, "lzw_hex"), &packed);
+    bool hex = cases_unhex(cases_get_str(value, "plain_hex"), &plain) &&
+               cases_unhex(cases_get_str(value, "lzw_hex"), &packed);
     if (!hex) {
-        shared_fail(what, "no hex");
+        cases_fail(what, "no hex");
     } else if (!lzw_decode(buf_view(&packed), plain.n, &out, &err)) {
-        shared_fail(what, "decode: %s", err.text);
+        cases_fail(what, "decode: %s", err.text);
     } else if (!str_eq(buf_view(&out), buf_view(&plain))) {
-        shared_fail(what, "decoded to other bytes");
+        cases_fail(what, "decoded to other bytes");
     } else {
         buf_reset(&out);
         lzw_encode(buf_view(&plain), &out);
         if (str_eq(buf_view(&out), buf_view(&packed)))
-            shared_pass();
+            cases_pass();
         else
-            shared_fail(what, "encoded to other bytes");
+            cases_fail(what, "encoded to other bytes");
     }
     buf_deinit(&plain);
     buf_deinit(&packed);
@@ -34,7 +34,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("lzw");
-    shared_jsonl("gossip/lzw.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("lzw");
+    cases_jsonl("gossip/lzw.jsonl", run_case, NULL);
+    return cases_finish();
 }

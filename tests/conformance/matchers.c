@@ -1,5 +1,5 @@
 /* Matcher texts through both parsers and the rules above them: results, printed forms, errors, warnings. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 #include "model/matcher.h"
 
 static bool same_matchers(const json_t *want, const struct matchers *got)
@@ -8,9 +8,9 @@ static bool same_matchers(const json_t *want, const struct matchers *got)
         return false;
     for (size_t i = 0; i < got->n; i++) {
         const json_t *one = json_array_get(want, i);
-        if (!str_eq(shared_get_str(one, "name"), got->v[i].name) ||
-            !str_eq(shared_get_str(one, "op"), match_op_text(got->v[i].op)) ||
-            !str_eq(shared_get_str(one, "value"), got->v[i].value))
+        if (!str_eq(cases_get_str(one, "name"), got->v[i].name) ||
+            !str_eq(cases_get_str(one, "op"), match_op_text(got->v[i].op)) ||
+            !str_eq(cases_get_str(one, "value"), got->v[i].value))
             return false;
     }
     return true;
@@ -26,7 +26,7 @@ static struct str notice_text(const struct matcher_notice *notice)
 /* The data name the two warnings in their own way: any text with "disagree" is the one, any other is the other. */
 static bool same_notice(const json_t *want, const struct matcher_notice *notice)
 {
-    struct str text = shared_get_str(want, "warning");
+    struct str text = cases_get_str(want, "warning");
     if (text.p == NULL)
         return notice_text(notice).n == 0;
     bool disagreement = str_contains(text, STR("disagree"));
@@ -56,20 +56,20 @@ static void check(const struct mode *mode, struct str input, const json_t *want)
     } else {
         ok = matchers_parse(&arena, mode->mode, input, &ms, &notice, &err);
     }
-    struct str error = shared_get_str(want, "error"), string = shared_get_str(want, "string");
+    struct str error = cases_get_str(want, "error"), string = cases_get_str(want, "string");
     matchers_write(&text, &ms);
-    if (ok != shared_get_bool(want, "ok", false))
-        shared_fail(what.p, "%s, %s", ok ? "taken" : "refused", err.text);
+    if (ok != cases_get_bool(want, "ok", false))
+        cases_fail(what.p, "%s, %s", ok ? "taken" : "refused", err.text);
     else if (!ok && error.p != NULL && !str_eq(err_text(&err), error))
-        shared_fail(what.p, "error `%s`, want `%.*s`", err.text, STR_ARG(error));
+        cases_fail(what.p, "error `%s`, want `%.*s`", err.text, STR_ARG(error));
     else if (ok && !same_matchers(json_object_get(want, "parsed"), &ms))
-        shared_fail(what.p, "parsed %s", text.p);
+        cases_fail(what.p, "parsed %s", text.p);
     else if (ok && string.p != NULL && !str_eq(buf_view(&text), string))
-        shared_fail(what.p, "printed %s, want %.*s", text.p, STR_ARG(string));
+        cases_fail(what.p, "printed %s, want %.*s", text.p, STR_ARG(string));
     else if (ok && !same_notice(want, &notice))
-        shared_fail(what.p, "warning %.*s", STR_ARG(notice_text(&notice)));
+        cases_fail(what.p, "warning %.*s", STR_ARG(notice_text(&notice)));
     else
-        shared_pass();
+        cases_pass();
     matchers_deinit(&ms);
     buf_deinit(&what);
     buf_deinit(&text);
@@ -88,13 +88,13 @@ static void run_case(const json_t *value, size_t line, void *arg)
     for (size_t i = 0; i < ARRAY_LEN(modes); i++) {
         const json_t *want = json_object_get(value, modes[i].key);
         if (want != NULL)
-            check(&modes[i], shared_get_str(value, "input"), want);
+            check(&modes[i], cases_get_str(value, "input"), want);
     }
 }
 
 int main(void)
 {
-    shared_begin("matchers");
-    shared_jsonl("alertmanager/matchers.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("matchers");
+    cases_jsonl("alertmanager/matchers.jsonl", run_case, NULL);
+    return cases_finish();
 }

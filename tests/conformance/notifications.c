@@ -3,12 +3,12 @@
  *
  * The recordings are of 0.25; files under derived/ are of 0.34. Differences between the two that the recordings' notes
  * name (new members, details of PagerDuty) are allowed for the former. */
-#include "http/smtp.h"
-#include "http/url.h"
-#include "lib/shared.h"
-#include "notify/default_templates.h"
-#include "notify/receivers_config.h"
-#include "notify/send.h"
+#include "base/url/url.h"
+#include "dispatch/notify/default_templates.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+#include "io/smtp/smtp.h"
+#include "lib/cases.h"
 
 #define GROUP_KEY    "{}/{alertname=~\".+\"}:{alertname=\"HighCPU\"}"
 #define LABELS_MAX   64
@@ -87,11 +87,11 @@ static struct notification_alert read_alert(const json_t *posted, struct wire_ti
     struct alert_spec spec = { .labels = read_labels(json_object_get(posted, "labels"), labels),
                                .annotations =
                                    read_labels(json_object_get(posted, "annotations"), annotations),
-                               .generator_url = shared_get_str(posted, "generatorURL"),
+                               .generator_url = cases_get_str(posted, "generatorURL"),
                                .updated_at = now };
     bool ok =
-        rfc3339_parse(shared_get_str(posted, "startsAt"), &spec.starts_at, &spec.starts_offset_s) &&
-        rfc3339_parse(shared_get_str(posted, "endsAt"), &spec.ends_at, &spec.ends_offset_s);
+        rfc3339_parse(cases_get_str(posted, "startsAt"), &spec.starts_at, &spec.starts_offset_s) &&
+        rfc3339_parse(cases_get_str(posted, "endsAt"), &spec.ends_at, &spec.ends_offset_s);
     ASSERT(ok);
     return (struct notification_alert){ alert_new(NULL, &spec), spec.ends_at,
                                         wire_time_cmp(spec.ends_at, now) <= 0 };
@@ -116,11 +116,11 @@ static struct notification *make_notification(const json_t *file, const json_t *
     }
     *group = (struct label){ STR("alertname"), STR("HighCPU") };
     n->alerts = v;
-    n->receiver = arena_str(&n->arena, shared_get_str(file, "receiver"));
+    n->receiver = arena_str(&n->arena, cases_get_str(file, "receiver"));
     n->group_key = STR(GROUP_KEY);
     n->group_labels = (struct labels){ group, 1 };
     n->reason = reasons[number < 3 ? number : 2];
-    n->external_url = arena_str(&n->arena, shared_get_str(file, "external_url"));
+    n->external_url = arena_str(&n->arena, cases_get_str(file, "external_url"));
     n->now = now;
     return n;
 }
@@ -183,7 +183,7 @@ static bool same_url(struct fixture *f, const struct send_request *q, const json
     struct http_url url;
     struct err err = { 0 };
     struct buf path = { 0 };
-    struct str target = shared_get_str(want, "url"), connect = shared_get_str(want, "via_connect");
+    struct str target = cases_get_str(want, "url"), connect = cases_get_str(want, "via_connect");
     if (!http_url_parse(&f->arena, q->url, &url, &err))
         return false;
     size_t mark = str_find_byte(target, '?');
@@ -230,7 +230,7 @@ static bool same_body(struct fixture *f, const struct send_request *q, const jso
 {
     json_error_t error;
     const json_t *value = json_object_get(want, "json");
-    struct str body = shared_get_str(want, "body");
+    struct str body = cases_get_str(want, "body");
     if (value && !json_is_null(value)) {
         json_t *got = json_loadb(q->body.p, q->body.n, 0, &error);
         bool ok = got && close_to(f, got, value) && str_ends(q->body, STR("\n"));
@@ -246,16 +246,16 @@ static void compare(struct fixture *f, const char *what, const struct send_reque
                     const json_t *want)
 {
     const char *which = "";
-    if (!str_eq(q->method, shared_get_str(want, "method")))
-        shared_fail(what, "method %.*s", STR_ARG(q->method));
+    if (!str_eq(q->method, cases_get_str(want, "method")))
+        cases_fail(what, "method %.*s", STR_ARG(q->method));
     else if (!same_url(f, q, want))
-        shared_fail(what, "url %.*s", STR_ARG(q->url));
+        cases_fail(what, "url %.*s", STR_ARG(q->url));
     else if (!same_headers(q, json_object_get(want, "headers"), &which))
-        shared_fail(what, "header %s: %.*s", which, STR_ARG(own_header(q, str_c(which))));
+        cases_fail(what, "header %s: %.*s", which, STR_ARG(own_header(q, str_c(which))));
     else if (!same_body(f, q, want))
-        shared_fail(what, "body %.*s", STR_ARG(q->body));
+        cases_fail(what, "body %.*s", STR_ARG(q->body));
     else
-        shared_pass();
+        cases_pass();
 }
 
 /* ---- mail ---- */
@@ -320,7 +320,7 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
     struct err err = { 0 };
     const json_t *dialogue = json_object_get(want, "dialogue");
     if (!job->render(job->render_arg, &rendered, &err)) {
-        shared_fail(what, "%s", err.text);
+        cases_fail(what, "%s", err.text);
         return;
     }
     bool ok =
@@ -330,10 +330,10 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
         ok = ok && has_line(dialogue,
                             arena_printf(&f->arena, "C: RCPT TO:<%.*s>", STR_ARG(rendered.to[i])));
     if (!ok)
-        shared_fail(what, "the envelope differs");
+        cases_fail(what, "the envelope differs");
     else
-        shared_check_str(what, normal_message(&f->arena, rendered.message, false),
-                         normal_message(&f->arena, shared_get_str(want, "message"), true));
+        cases_check_str(what, normal_message(&f->arena, rendered.message, false),
+                        normal_message(&f->arena, cases_get_str(want, "message"), true));
 }
 
 /* ---- driving ---- */
@@ -378,7 +378,7 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
         const json_t *want = json_array_get(wants, i);
         snprintf(name, sizeof name, "%s request %zu", what, i);
         if (verdict != SEND_REQUEST) {
-            shared_fail(name, "no request: verdict %d, %s", (int)verdict, why.err.text);
+            cases_fail(name, "no request: verdict %d, %s", (int)verdict, why.err.text);
             return;
         }
         compare(f, name, &next, want);
@@ -388,8 +388,8 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
         verdict = at->row->step(at, res, &next, &why);
     }
     if (verdict != SEND_DONE)
-        shared_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text,
-                    STR_ARG(next.url));
+        cases_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text,
+                   STR_ARG(next.url));
 }
 
 static void run_mail(struct fixture *f, const char *what, struct send_attempt *at,
@@ -399,7 +399,7 @@ static void run_mail(struct fixture *f, const char *what, struct send_attempt *a
     struct send_request next = { 0 };
     enum send_verdict verdict = at->row->step(at, NULL, &next, &why);
     if (verdict != SEND_REQUEST || !next.smtp)
-        shared_fail(what, "verdict %d, %s", (int)verdict, why.err.text);
+        cases_fail(what, "verdict %d, %s", (int)verdict, why.err.text);
     else
         compare_mail(f, what, next.smtp, json_array_get(wants, 0));
 }
@@ -431,9 +431,9 @@ static void run_phase(struct fixture *f, const json_t *file, const struct receiv
     /* With nothing to say the pipeline asks for nothing. */
     if (n->alerts_count == 0 || json_array_size(wants) == 0) {
         if (n->alerts_count == 0 && json_array_size(wants) == 0)
-            shared_pass();
+            cases_pass();
         else if (json_array_size(wants) > 0)
-            shared_fail(what, "requests are expected, no alerts are passed");
+            cases_fail(what, "requests are expected, no alerts are passed");
     } else if (mails) {
         run_mail(f, what, &at, mails);
     } else {
@@ -448,7 +448,7 @@ static void run_file(const char *path, void *arg)
     size_t n = strlen(path);
     if (n < 5 || strcmp(path + n - 5, ".json") != 0)
         return;
-    json_t *file = shared_json(path);
+    json_t *file = cases_json(path);
     const json_t *phases = file ? json_object_get(file, "phases") : NULL;
     const char *key =
         phases ? json_object_iter_key(json_object_iter(json_object_get(file, "receiver_config")))
@@ -465,14 +465,14 @@ static void run_file(const char *path, void *arg)
             json_array_get(json_object_get(json_object_get(file, "receiver_config"), key), 0),
             &err);
         if (!config)
-            shared_fail(path, "configuration: %s", err.text);
+            cases_fail(path, "configuration: %s", err.text);
         for (size_t i = 0; config && i < json_array_size(phases); i++)
             run_phase(f, file, row, config, i);
         send_cache_free(f->cache);
         yaml_doc_deinit(&f->doc);
         arena_deinit(&f->arena);
     } else if (key) {
-        shared_fail(path, "unknown kind %s", key);
+        cases_fail(path, "unknown kind %s", key);
     }
     json_decref(file);
 }
@@ -480,12 +480,12 @@ static void run_file(const char *path, void *arg)
 int main(void)
 {
     struct fixture f = { 0 };
-    shared_begin("notifications");
+    cases_begin("notifications");
     f.set = default_templates_new();
     f.renderer = template_renderer_new(f.set);
-    shared_list("alertmanager/notifications", run_file, &f);
-    shared_list("alertmanager/notifications/derived", run_file, &f);
+    cases_list("alertmanager/notifications", run_file, &f);
+    cases_list("alertmanager/notifications/derived", run_file, &f);
     template_renderer_free(f.renderer);
     template_set_release(f.set);
-    return shared_finish();
+    return cases_finish();
 }

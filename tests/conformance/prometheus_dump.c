@@ -1,6 +1,6 @@
 /* What /api/v1/status/config shows: the recording of a server that ran on the configuration of live_setup.json. */
-#include "config/config.h"
-#include "lib/shared.h"
+#include "lib/cases.h"
+#include "server/config/config.h"
 
 #include <stdlib.h>
 
@@ -23,17 +23,17 @@ static struct str without_folder(struct str text, struct buf *out)
 static void run(const json_t *value, size_t line, void *arg)
 {
     (void)line;
-    if (!str_eq(shared_get_str(value, "path"), STR("/api/v1/status/config")))
+    if (!str_eq(cases_get_str(value, "path"), STR("/api/v1/status/config")))
         return;
     const json_t *answer = json_object_get(json_object_get(value, "v3"), "json");
-    struct str want = shared_get_str(json_object_get(answer, "data"), "yaml");
-    shared_check_str("status/config", *(const struct str *)arg, want);
+    struct str want = cases_get_str(json_object_get(answer, "data"), "yaml");
+    cases_check_str("status/config", *(const struct str *)arg, want);
 }
 
 int main(void)
 {
-    shared_begin("prometheus_dump");
-    json_t *setup = shared_json("prometheus/live_setup.json");
+    cases_begin("prometheus_dump");
+    json_t *setup = cases_json("prometheus/live_setup.json");
     char *text = json_dumps(json_object_get(setup, "prometheus_yml"), 0);
     const struct config_options options = { .path = STR(FOLDER "/prometheus.yml") };
     const struct tsdb_retention_config retention = { .time_ms = { true, INT64_C(15) * 86400000 } };
@@ -43,14 +43,14 @@ int main(void)
     if (config_load(str_c(text), &options, &c, NULL, &err)) {
         config_prometheus_dump(c, &retention, &dump);
         struct str got = without_folder(buf_view(&dump), &shown);
-        shared_jsonl("prometheus/live.jsonl", run, &got);
+        cases_jsonl("prometheus/live.jsonl", run, &got);
         config_release(c);
     } else {
-        shared_fail("live_setup.json", "%s", err.text);
+        cases_fail("live_setup.json", "%s", err.text);
     }
     free(text);
     json_decref(setup);
     buf_deinit(&dump);
     buf_deinit(&shown);
-    return shared_finish();
+    return cases_finish();
 }

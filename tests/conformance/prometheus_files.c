@@ -1,9 +1,9 @@
 /* Configuration and rule files that Prometheus takes or refuses (prometheus/config and prometheus/rules in the cases): the verdict must agree.
  * How many refusals carry the case's gist is printed; the cases were gathered from several releases, whose words differ. */
-#include "config/config.h"
-#include "io/fs_posix.h"
-#include "lib/shared.h"
+#include "io/os/fs_posix.h"
+#include "lib/cases.h"
 #include "rules/rule_file.h"
+#include "server/config/config.h"
 
 #include <stdio.h>
 
@@ -11,25 +11,25 @@ static size_t gists, gists_carried;
 
 static void judge(const json_t *value, const char *path, bool ok, struct str says)
 {
-    struct str gist = shared_get_str(value, "error_gist");
-    bool valid = shared_get_bool(value, "valid", false);
+    struct str gist = cases_get_str(value, "error_gist");
+    bool valid = cases_get_bool(value, "valid", false);
     if (!valid && !ok && gist.n) {
         gists++;
         gists_carried += str_contains(says, gist);
     }
     if (ok == valid)
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
-                    ok ? "was taken" : "was refused");
+        cases_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
+                   ok ? "was taken" : "was refused");
     if (ok != valid)
         printf("  %.*s\n", STR_ARG(says));
 }
 
 static bool read_case(const json_t *value, char path[512], struct buf *text)
 {
-    snprintf(path, 512, "prometheus/%.*s", STR_ARG(shared_get_str(value, "file")));
-    return shared_read(path, text);
+    snprintf(path, 512, "prometheus/%.*s", STR_ARG(cases_get_str(value, "file")));
+    return cases_read(path, text);
 }
 
 static void run_config(const json_t *value, size_t line, void *arg)
@@ -41,7 +41,7 @@ static void run_config(const json_t *value, size_t line, void *arg)
     (void)line;
     (void)arg;
     if (read_case(value, path, &text)) {
-        const struct config_options options = { .path = str_c(shared_path(path)),
+        const struct config_options options = { .path = str_c(cases_path(path)),
                                                 .fs = fs_posix(),
                                                 .tsdb_path_given = true };
         bool ok = config_load(buf_view(&text), &options, &c, NULL, &err);
@@ -57,7 +57,7 @@ static void run_rules(const json_t *value, size_t line, void *arg)
     char path[512];
     struct buf text = { 0 }, says = { 0 };
     struct rule_file f;
-    bool legacy = str_eq(shared_get_str(value, "name_validation_scheme"), STR("legacy"));
+    bool legacy = str_eq(cases_get_str(value, "name_validation_scheme"), STR("legacy"));
     const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8 };
     (void)line;
     (void)arg;
@@ -74,9 +74,9 @@ static void run_rules(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("prometheus_files");
-    shared_jsonl("prometheus/config_cases.jsonl", run_config, NULL);
-    shared_jsonl("prometheus/rules_cases.jsonl", run_rules, NULL);
+    cases_begin("prometheus_files");
+    cases_jsonl("prometheus/config_cases.jsonl", run_config, NULL);
+    cases_jsonl("prometheus/rules_cases.jsonl", run_rules, NULL);
     printf("%zu of %zu refusals carry their gist\n", gists_carried, gists);
-    return shared_finish();
+    return cases_finish();
 }

@@ -1,11 +1,11 @@
 /* Recorded answers of a real server: the data goes into a store in memory, each query through the HTTP API's handlers, and the
  * body is compared as check_queries.py compares it: values within a relative tolerance, label sets and times exactly. */
-#include "api/v1.h"
 #include "base/num.h"
-#include "http/url.h"
-#include "lib/shared.h"
-#include "storage/memory.h"
-#include "wire/gzip.h"
+#include "base/url/url.h"
+#include "base/wire/gzip.h"
+#include "lib/cases.h"
+#include "model/storage/memory.h"
+#include "server/api/v1.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -39,7 +39,7 @@ static bool load(struct storage *st)
     struct err err = { 0 };
     struct appender *ap;
     struct arena a;
-    if (!shared_read("promql/differential/data.om.gz", &packed))
+    if (!cases_read("promql/differential/data.om.gz", &packed))
         return false;
     bool ok = gzip_decode(buf_view(&packed), DATA_BYTES_MAX, &text, &err) &&
               storage_appender(st, NULL, &ap, &err);
@@ -49,7 +49,7 @@ static bool load(struct storage *st)
         if (line.n == 0 || line.p[0] == '#')
             continue;
         if (!load_line(&a, ap, line)) {
-            shared_fail("data.om.gz", "cannot load %.*s", STR_ARG(line));
+            cases_fail("data.om.gz", "cannot load %.*s", STR_ARG(line));
             ok = false;
         }
         arena_reset(&a);
@@ -110,8 +110,8 @@ static const char *differs(const json_t *record, const json_t *want, const json_
     rel = rel > RELATIVE ? rel : RELATIVE;
     abs = abs > ABSOLUTE ? abs : ABSOLUTE;
     const json_t *w = json_object_get(want, "result"), *g = json_object_get(got, "result");
-    struct str type = shared_get_str(want, "resultType");
-    if (!str_eq(type, shared_get_str(got, "resultType")))
+    struct str type = cases_get_str(want, "resultType");
+    if (!str_eq(type, cases_get_str(got, "resultType")))
         return "another type";
     if (str_eq(type, STR("scalar")))
         return points_fit(w, g, rel, abs) ? NULL : "another scalar";
@@ -119,7 +119,7 @@ static const char *differs(const json_t *record, const json_t *want, const json_
         return json_equal(json_array_get(w, 1), json_array_get(g, 1)) ? NULL : "another string";
     if (json_array_size(w) != json_array_size(g))
         return "another number of series";
-    bool ordered = shared_get_bool(record, "ordered", false);
+    bool ordered = cases_get_bool(record, "ordered", false);
     for (size_t i = 0; i < json_array_size(w); i++) {
         const json_t *ws = json_array_get(w, i), *gs = NULL;
         for (size_t k = 0; k < json_array_size(g) && !gs; k++)
@@ -138,7 +138,7 @@ static const char *differs(const json_t *record, const json_t *want, const json_
 
 static void add_param(struct buf *q, const json_t *record, const char *key)
 {
-    struct str v = shared_get_str(record, key);
+    struct str v = cases_get_str(record, key);
     if (!v.p)
         return;
     buf_printf(q, "%s%s=", q->n ? "&" : "", key);
@@ -171,7 +171,7 @@ static void run_case(const json_t *record, size_t line, void *arg)
     const struct http_request req = { .method = STR("GET"),
                                       .query = buf_view(&query),
                                       .arena = &a };
-    bool range = str_eq(shared_get_str(record, "type"), STR("range"));
+    bool range = str_eq(cases_get_str(record, "type"), STR("range"));
     struct api_call c = { .req = &req, .res = &res, .v1 = v, .finish = finish };
     http_request_params(&req, &c.params);
     api_v1_handle(&c, range ? STR("/query_range") : STR("/query"));
@@ -189,14 +189,14 @@ static void run_case(const json_t *record, size_t line, void *arg)
     json_error_t je;
     json_t *got = json_loadb(body.p ? body.p : "", body.n, 0, &je);
     const json_t *want = json_object_get(record, "expect");
-    struct str type = shared_get_str(want, "errorType"), id = shared_get_str(record, "id"),
-               text = shared_get_str(record, "query");
+    struct str type = cases_get_str(want, "errorType"), id = cases_get_str(record, "id"),
+               text = cases_get_str(record, "query");
     const char *why = NULL;
     if (!got)
         why = "no JSON";
     else if (type.p)
-        why = str_eq(type, shared_get_str(got, "errorType")) &&
-                      res.status == shared_get_int(want, "httpStatus", 0)
+        why = str_eq(type, cases_get_str(got, "errorType")) &&
+                      res.status == cases_get_int(want, "httpStatus", 0)
                   ? NULL
                   : "not that error";
     else if (!json_object_get(got, "data"))
@@ -204,10 +204,10 @@ static void run_case(const json_t *record, size_t line, void *arg)
     else
         why = differs(record, want, json_object_get(got, "data"));
     if (why)
-        shared_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), why, (int)(body.n > 300 ? 300 : body.n),
-                    body.p ? body.p : "");
+        cases_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), why, (int)(body.n > 300 ? 300 : body.n),
+                   body.p ? body.p : "");
     else
-        shared_pass();
+        cases_pass();
     json_decref(got);
     buf_deinit(&res.body);
     buf_deinit(&body);
@@ -217,12 +217,12 @@ static void run_case(const json_t *record, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("promql_differential");
+    cases_begin("promql_differential");
     struct api_v1 v = { .run = run_at_once,
                         .storage = memory_storage_new(),
                         .features = PROMQL_EXPERIMENTAL_FUNCTIONS };
     if (load(v.storage))
-        shared_jsonl("promql/differential/queries.jsonl", run_case, &v);
+        cases_jsonl("promql/differential/queries.jsonl", run_case, &v);
     memory_storage_free(v.storage);
-    return shared_finish();
+    return cases_finish();
 }

@@ -1,7 +1,7 @@
 /* Relabeling rules over label sets. */
 #include "model/relabel.h"
 #include "base/num.h"
-#include "lib/shared.h"
+#include "lib/cases.h"
 
 #define LIST_MAX 64
 
@@ -66,24 +66,24 @@ static struct labels read_labels(struct arena *a, const json_t *object)
 
 static void judge(struct arena *a, const json_t *value, const struct rules *rules)
 {
-    struct str id = shared_get_str(value, "id");
+    struct str id = cases_get_str(value, "id");
     const char *what = arena_cstr(a, id);
     const json_t *expected = json_object_get(value, "expected");
     struct labels out;
     bool kept =
         relabel_apply(rules->v, rules->n, read_labels(a, json_object_get(value, "input")), a, &out);
     if (kept == json_is_null(expected)) {
-        shared_fail(what, "%s", kept ? "kept" : "dropped");
+        cases_fail(what, "%s", kept ? "kept" : "dropped");
         return;
     }
     if (!kept) {
-        shared_pass();
+        cases_pass();
         return;
     }
     struct buf got = { 0 }, want = { 0 };
     labels_write_prometheus(&got, out);
     labels_write_prometheus(&want, read_labels(a, expected));
-    shared_check_str(what, buf_view(&got), buf_view(&want));
+    cases_check_str(what, buf_view(&got), buf_view(&want));
     buf_deinit(&got);
     buf_deinit(&want);
 }
@@ -105,7 +105,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
     if (ok)
         judge(&a, value, &rules);
     else
-        shared_fail(arena_cstr(&a, shared_get_str(value, "id")), "%s", err.text);
+        cases_fail(arena_cstr(&a, cases_get_str(value, "id")), "%s", err.text);
     for (size_t i = 0; i < rules.n; i++)
         relabel_rule_deinit(&rules.v[i]);
     arena_deinit(&a);
@@ -113,7 +113,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("relabel");
-    shared_jsonl("prometheus/relabel.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("relabel");
+    cases_jsonl("prometheus/relabel.jsonl", run_case, NULL);
+    return cases_finish();
 }

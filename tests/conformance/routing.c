@@ -1,8 +1,8 @@
 /* Routing against amtool: which receivers an alert's labels reach, and how the tree is drawn
  * (conformance/alertmanager/routing). Label arguments that amtool refuses must fail to parse here too. */
-#include "config/config.h"
 #include "dispatch/route_print.h"
-#include "lib/shared.h"
+#include "lib/cases.h"
+#include "server/config/config.h"
 
 #include <stdio.h>
 
@@ -13,7 +13,7 @@ struct loaded {
 
 static bool load(struct loaded *l, const json_t *value)
 {
-    struct str file = shared_get_str(value, "config");
+    struct str file = cases_get_str(value, "config");
     char path[512];
     struct buf text = { 0 };
     struct err err = { 0 };
@@ -22,13 +22,13 @@ static bool load(struct loaded *l, const json_t *value)
     struct route_env env = { 0 };
     struct config_options options = { .path = STR("alertmanager.yml") };
     bool ok =
-        shared_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
+        cases_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
     if (ok) {
         l->tree = route_tree_new(l->config->route, &env, &err);
         ok = l->tree != NULL;
     }
     if (!ok)
-        shared_fail(path, "%.*s", STR_ARG(err_text(&err)));
+        cases_fail(path, "%.*s", STR_ARG(err_text(&err)));
     buf_deinit(&text);
     return ok;
 }
@@ -77,19 +77,18 @@ static void run_case(const json_t *value, size_t line, void *arg)
     struct err err = { 0 };
     struct buf got = { 0 };
     bool refused = !parse_labels(&a, json_object_get(value, "args"), &ls, &err);
-    if (shared_get_int(value, "exit", 0) != 0) {
+    if (cases_get_int(value, "exit", 0) != 0) {
         if (refused)
-            shared_pass();
+            cases_pass();
         else
-            shared_fail(what, "labels were accepted");
+            cases_fail(what, "labels were accepted");
     } else if (refused) {
-        shared_fail(what, "labels were refused: %.*s", STR_ARG(err_text(&err)));
+        cases_fail(what, "labels were refused: %.*s", STR_ARG(err_text(&err)));
     } else {
         route_print_match(&got, l.tree, ls);
         route_print_receivers(&got, l.tree, ls);
         buf_byte(&got, '\n');
-        bool same_tree =
-            shared_check_str(what, buf_view(&got), shared_get_str(value, "tree_stdout"));
+        bool same_tree = cases_check_str(what, buf_view(&got), cases_get_str(value, "tree_stdout"));
         /* The router, with its memory, must agree with the plain walk. */
         struct router *r = router_new(l.tree);
         uint32_t plain[64];
@@ -97,7 +96,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
         const struct route_set *set = router_match(r, ls);
         if (same_tree && (set->n != n || memcmp(set->v, plain, n * sizeof *plain) != 0 ||
                           router_match(r, ls) != set))
-            shared_fail(what, "the router disagrees");
+            cases_fail(what, "the router disagrees");
         router_release(r);
     }
     buf_deinit(&got);
@@ -114,7 +113,7 @@ static void run_show(const json_t *value, size_t line, void *arg)
     if (load(&l, value)) {
         struct buf got = { 0 };
         route_print_tree(&got, l.tree);
-        shared_check_str(what, buf_view(&got), shared_get_str(value, "stdout"));
+        cases_check_str(what, buf_view(&got), cases_get_str(value, "stdout"));
         buf_deinit(&got);
     }
     unload(&l);
@@ -133,11 +132,11 @@ static void run_verify(const json_t *value, size_t line, void *arg)
     if (load(&l, value) && parse_labels(&a, json_object_get(value, "args"), &ls, &err)) {
         struct buf got = { 0 };
         route_print_receivers(&got, l.tree, ls);
-        bool same = str_eq(buf_view(&got), shared_get_str(value, "verify"));
-        if (same == (shared_get_int(value, "exit", 0) == 0))
-            shared_pass();
+        bool same = str_eq(buf_view(&got), cases_get_str(value, "verify"));
+        if (same == (cases_get_int(value, "exit", 0) == 0))
+            cases_pass();
         else
-            shared_fail(what, "receivers are %.*s", STR_ARG(buf_view(&got)));
+            cases_fail(what, "receivers are %.*s", STR_ARG(buf_view(&got)));
         buf_deinit(&got);
     }
     arena_deinit(&a);
@@ -146,9 +145,9 @@ static void run_verify(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    shared_begin("routing");
-    shared_jsonl("alertmanager/routing/cases.jsonl", run_case, NULL);
-    shared_jsonl("alertmanager/routing/show.jsonl", run_show, NULL);
-    shared_jsonl("alertmanager/routing/verify.jsonl", run_verify, NULL);
-    return shared_finish();
+    cases_begin("routing");
+    cases_jsonl("alertmanager/routing/cases.jsonl", run_case, NULL);
+    cases_jsonl("alertmanager/routing/show.jsonl", run_show, NULL);
+    cases_jsonl("alertmanager/routing/verify.jsonl", run_verify, NULL);
+    return cases_finish();
 }

@@ -1,9 +1,9 @@
 /* Rules over simulated time: the life of alerts, what is recorded, templates, and `for` after a restart. */
 #include "rules/rules.h"
-#include "lib/shared.h"
+#include "lib/cases.h"
 #include "model/duration.h"
+#include "model/storage/memory.h"
 #include "promql/testscript_int.h"
-#include "storage/memory.h"
 
 #define GROUPS_MAX 16
 #define STEP_MS    60000
@@ -51,7 +51,7 @@ static int64_t duration_of(const json_t *o, const char *key)
 {
     int64_t ms = 0;
     struct err err;
-    struct str text = shared_get_str(o, key);
+    struct str text = cases_get_str(o, key);
     ASSERT(!text.p || duration_parse(text, &ms, &err));
     return ms;
 }
@@ -84,7 +84,7 @@ static bool add_group(struct run *r, const json_t *g, struct err *err)
     struct rule_spec *v = arena_alloc_array(&r->arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *one = json_array_get(rules, i);
-        struct str alert = shared_get_str(one, "alert"), record = shared_get_str(one, "record");
+        struct str alert = cases_get_str(one, "alert"), record = cases_get_str(one, "record");
         v[i] = (struct rule_spec){
             .is_alert = alert.p != NULL,
             .name = alert.p ? alert : record,
@@ -98,10 +98,10 @@ static bool add_group(struct run *r, const json_t *g, struct err *err)
     }
     int64_t offset_ms = duration_of(g, "query_offset"), interval_ms = duration_of(g, "interval");
     const struct rule_group_spec spec = { .file = STR("rules.yml"),
-                                          .name = shared_get_str(g, "name"),
+                                          .name = cases_get_str(g, "name"),
                                           .rules = v,
                                           .rules_count = n,
-                                          .limit = (size_t)shared_get_int(g, "limit", 0),
+                                          .limit = (size_t)cases_get_int(g, "limit", 0),
                                           .query_offset_ms =
                                               offset_ms ? offset_ms : RULE_OFFSET_DEFAULT,
                                           .interval_ms = interval_ms ? interval_ms : r->step_ms };
@@ -114,8 +114,8 @@ static bool add_series(struct run *r, const json_t *list, struct err *err)
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = json_array_get(list, i);
-        struct str parts[] = { shared_get_str(one, "series"), STR(" "),
-                               shared_get_str(one, "values") };
+        struct str parts[] = { cases_get_str(one, "series"), STR(" "),
+                               cases_get_str(one, "values") };
         ASSERT(r->series_count < ARRAY_LEN(r->series));
         if (!script_line_parse(&r->arena, arena_concat(&r->arena, parts, 3),
                                &r->series[r->series_count++], err))
@@ -243,9 +243,9 @@ static struct str samples_there(struct run *r, const json_t *rules, int64_t t_ms
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *of = json_object_get(json_array_get(groups, i), "rules");
         for (size_t k = 0; k < json_array_size(of); k++)
-            if (shared_get_str(json_array_get(of, k), "record").p)
+            if (cases_get_str(json_array_get(of, k), "record").p)
                 buf_printf(&names, "|%.*s",
-                           STR_ARG(shared_get_str(json_array_get(of, k), "record")));
+                           STR_ARG(cases_get_str(json_array_get(of, k), "record")));
     }
     buf_c(&names, "\"}");
     struct promql_expr *e = promql_parse(buf_view(&names), 0, &err);
@@ -274,7 +274,7 @@ static void check_at(struct run *r, const char *what, const json_t *rules, const
     struct str gots = arena_concat(&r->arena, got, 2), wants = arena_concat(&r->arena, want, 2);
     char name[128];
     (void)snprintf(name, sizeof name, "%s at %lld s", what, (long long)t_ms / 1000);
-    shared_check_str(name, gots, wants);
+    cases_check_str(name, gots, wants);
 }
 
 static void scenario(const json_t *value, size_t line, void *arg)
@@ -287,20 +287,20 @@ static void scenario(const json_t *value, size_t line, void *arg)
     const json_t *checks = json_object_get(value, "checks"),
                  *errors = json_object_get(value, "evaluation_errors");
     run_begin(&r);
-    const char *what = arena_cstr(&r.arena, shared_get_str(value, "id"));
-    r.step_ms = shared_get_int(value, "interval_seconds", 60) * 1000;
+    const char *what = arena_cstr(&r.arena, cases_get_str(value, "id"));
+    r.step_ms = cases_get_int(value, "interval_seconds", 60) * 1000;
     bool ok = add_series(&r, json_object_get(value, "input_series"), &err);
     for (size_t i = 0; ok && i < json_array_size(groups); i++)
         ok = add_group(&r, json_array_get(groups, i), &err);
     if (!ok)
-        shared_fail(what, "%s", err.text);
+        cases_fail(what, "%s", err.text);
     struct lines l = { .a = &r.arena, .errors_only = true };
     for (size_t step = 0, at = 0; ok && step < 200; step++) {
         int64_t t_ms = (int64_t)step * r.step_ms;
         evaluate(&r, step);
         read_groups(&r, &l);
         for (; at < json_array_size(checks) &&
-               shared_get_int(json_array_get(checks, at), "time", 0) * 1000 == t_ms;
+               cases_get_int(json_array_get(checks, at), "time", 0) * 1000 == t_ms;
              at++)
             check_at(&r, what, rules, json_array_get(checks, at), t_ms);
     }
@@ -308,7 +308,7 @@ static void scenario(const json_t *value, size_t line, void *arg)
         struct str want =
             text_of(&r.arena, json_array_get(errors, 0)); /* rule: A, time: 0s, err: <text> */
         size_t before = str_find(want, STR("err: "));
-        shared_check_str(what, l.error, str_from(want, before == STR_NPOS ? 0 : before + 5));
+        cases_check_str(what, l.error, str_from(want, before == STR_NPOS ? 0 : before + 5));
     }
     run_end(&r);
 }
@@ -322,14 +322,14 @@ static void template_case(const json_t *value, size_t line, void *arg)
     struct run r;
     struct err err = { 0 };
     run_begin(&r);
-    const char *what = arena_cstr(&r.arena, shared_get_str(value, "id"));
-    r.world.external_url = shared_get_str(context, "external_url");
+    const char *what = arena_cstr(&r.arena, cases_get_str(value, "id"));
+    r.world.external_url = cases_get_str(context, "external_url");
     r.world.path_prefix = STR("/pfx");
     r.world.external_labels = pairs_of(&r.arena, json_object_get(context, "external_labels"), NULL);
-    const struct label annotation = { STR("t"), shared_get_str(value, "template") };
+    const struct label annotation = { STR("t"), cases_get_str(value, "template") };
     const struct rule_spec rule = { .is_alert = true,
                                     .name = STR("A"),
-                                    .expr = shared_get_str(value, "expr"),
+                                    .expr = cases_get_str(value, "expr"),
                                     .annotations = { &annotation, 1 } };
     const struct rule_group_spec spec = { .name = STR("g"),
                                           .rules = &rule,
@@ -340,7 +340,7 @@ static void template_case(const json_t *value, size_t line, void *arg)
                                ? rule_group_new(&spec, &err)
                                : NULL;
     if (!g) {
-        shared_fail(what, "%s", err.text);
+        cases_fail(what, "%s", err.text);
         run_end(&r);
         return;
     }
@@ -348,20 +348,20 @@ static void template_case(const json_t *value, size_t line, void *arg)
     evaluate(&r, 0);
     struct lines l = { .a = &r.arena };
     read_groups(&r, &l);
-    struct str got = joined(&l), want = shared_get_str(value, "expected");
+    struct str got = joined(&l), want = cases_get_str(value, "expected");
     if (want.p) {
         const struct label rendered = { STR("t"), want };
         struct buf b = { 0 };
         labels_write(&b, (struct labels){ &rendered, 1 });
         bool same = str_ends(str_trim(got), buf_view(&b));
-        same ? shared_pass()
-             : shared_fail(what, "got %.*s want %.*s", STR_ARG(got), STR_ARG(buf_view(&b)));
+        same ? cases_pass()
+             : cases_fail(what, "got %.*s want %.*s", STR_ARG(got), STR_ARG(buf_view(&b)));
         buf_deinit(&b);
     } else {
-        struct str prefix = shared_get_str(value, "expected_prefix");
+        struct str prefix = cases_get_str(value, "expected_prefix");
         bool failed =
             str_contains(got, prefix.p ? prefix : STR("<error expanding template: error parsing"));
-        failed ? shared_pass() : shared_fail(what, "got %.*s", STR_ARG(got));
+        failed ? cases_pass() : cases_fail(what, "got %.*s", STR_ARG(got));
     }
     run_end(&r);
 }
@@ -386,19 +386,19 @@ static void restore_case(const json_t *value, size_t line, void *arg)
     const struct rule_spec rule = { .is_alert = true,
                                     .name = STR("A"),
                                     .expr = STR("vector(1)"),
-                                    .for_ms = shared_get_int(value, "for_seconds", 0) * 1000 };
+                                    .for_ms = cases_get_int(value, "for_seconds", 0) * 1000 };
     const struct rule_group_spec spec = { .name = STR("g"),
                                           .rules = &rule,
                                           .rules_count = 1,
                                           .interval_ms = 1000,
                                           .query_offset_ms = RULE_OFFSET_DEFAULT,
                                           .restores = true };
-    r.world.grace_ms = shared_get_int(value, "grace_seconds", 0) * 1000;
-    r.world.outage_tolerance_ms = shared_get_int(value, "outage_tolerance_seconds", 0) * 1000;
+    r.world.grace_ms = cases_get_int(value, "grace_seconds", 0) * 1000;
+    r.world.outage_tolerance_ms = cases_get_int(value, "outage_tolerance_seconds", 0) * 1000;
     r.groups[r.groups_count++] = rule_group_new(&spec, &err);
-    put(&r, (struct labels){ state, 2 }, shared_get_int(value, "last_sample_at", 0) * 1000,
-        (double)shared_get_int(value, "stored_active_at", 0));
-    int64_t at = shared_get_int(value, "restore_at", 0);
+    put(&r, (struct labels){ state, 2 }, cases_get_int(value, "last_sample_at", 0) * 1000,
+        (double)cases_get_int(value, "stored_active_at", 0));
+    int64_t at = cases_get_int(value, "restore_at", 0);
     for (int64_t t = at - 1; t <= at; t++) {
         const struct rule_turn turn = { .at = t * RULE_NS_PER_SECOND,
                                         .now = t * RULE_NS_PER_SECOND };
@@ -407,23 +407,23 @@ static void restore_case(const json_t *value, size_t line, void *arg)
     rule_time got = RULE_NEVER;
     const struct rule_reader reader = { .arg = &got, .rule = see_active_at };
     rule_group_read(r.groups[0], &reader);
-    int64_t want = shared_get_int(value, "new_active_at", at - 1);
+    int64_t want = cases_get_int(value, "new_active_at", at - 1);
     got == want *RULE_NS_PER_SECOND
-        ? shared_pass()
-        : shared_fail(what, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND),
-                      (long long)want);
+        ? cases_pass()
+        : cases_fail(what, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND),
+                     (long long)want);
     run_end(&r);
 }
 
 int main(void)
 {
-    shared_begin("rules");
-    shared_jsonl("prometheus/rule_scenarios.jsonl", scenario, NULL);
-    json_t *context = shared_json("prometheus/templates_context.json");
+    cases_begin("rules");
+    cases_jsonl("prometheus/rule_scenarios.jsonl", scenario, NULL);
+    json_t *context = cases_json("prometheus/templates_context.json");
     if (context)
-        shared_jsonl("prometheus/templates.jsonl", template_case, context);
+        cases_jsonl("prometheus/templates.jsonl", template_case, context);
     json_decref(context);
-    if (shared_are_external())
-        shared_jsonl("prometheus/for_restore.jsonl", restore_case, NULL);
-    return shared_finish();
+    if (cases_are_external())
+        cases_jsonl("prometheus/for_restore.jsonl", restore_case, NULL);
+    return cases_finish();
 }

@@ -1,11 +1,11 @@
 /* Alertmanager's templates: texts and data with what a real engine made of them. Texts of errors are informative there
  * and not compared; of the page of mails it is what a reader sees. */
-#include "io/fs_posix.h"
+#include "dispatch/notify/default_templates.h"
+#include "dispatch/notify/render_data.h"
+#include "io/os/fs_posix.h"
+#include "lib/cases.h"
 #include "lib/page.h"
-#include "lib/shared.h"
 #include "model/timezone.h"
-#include "notify/default_templates.h"
-#include "notify/render_data.h"
 
 #include <stdlib.h>
 
@@ -38,9 +38,9 @@ static bool read_data(struct arena *a, struct str name, struct render_data *data
     struct err err = { 0 };
     snprintf(path, sizeof path, "alertmanager/templates/data/%.*s.json", STR_ARG(name));
     bool ok =
-        shared_read(path, &b) && render_data_from_json(a, arena_str(a, buf_view(&b)), data, &err);
+        cases_read(path, &b) && render_data_from_json(a, arena_str(a, buf_view(&b)), data, &err);
     if (!ok)
-        shared_fail(path, "%s", err.text);
+        cases_fail(path, "%s", err.text);
     buf_deinit(&b);
     return ok;
 }
@@ -51,7 +51,7 @@ static void check_page(const char *what, struct str got, struct str want)
     struct buf ours = { 0 }, theirs = { 0 };
     page_told(got, &ours);
     page_told(want, &theirs);
-    shared_check_str(what, buf_view(&ours), buf_view(&theirs));
+    cases_check_str(what, buf_view(&ours), buf_view(&theirs));
     buf_deinit(&ours);
     buf_deinit(&theirs);
 }
@@ -63,12 +63,12 @@ static void run_case(const json_t *value, size_t line, void *arg)
     struct render_data data;
     struct buf out = { 0 }, what = { 0 };
     struct err err = { 0 };
-    struct str text = shared_get_str(value, "template"), want = shared_get_str(value, "expected");
-    bool html = str_eq(shared_get_str(value, "type"), STR("html"));
-    bool want_ok = shared_get_bool(value, "ok", false);
+    struct str text = cases_get_str(value, "template"), want = cases_get_str(value, "expected");
+    bool html = str_eq(cases_get_str(value, "type"), STR("html"));
+    bool want_ok = cases_get_bool(value, "ok", false);
     arena_init(&arena, ARENA_NO_LIMIT);
-    buf_printf(&what, "%zu %.*s %.*s", line, STR_ARG(shared_get_str(value, "id")), STR_ARG(text));
-    if (read_data(&arena, shared_get_str(value, "data"), &data)) {
+    buf_printf(&what, "%zu %.*s %.*s", line, STR_ARG(cases_get_str(value, "id")), STR_ARG(text));
+    if (read_data(&arena, cases_get_str(value, "data"), &data)) {
         struct template_hooks hooks = { .arg = f,
                                         .zone = find_zone,
                                         .route_labels = data.route_labels };
@@ -78,15 +78,15 @@ static void run_case(const json_t *value, size_t line, void *arg)
                                     .now = { 1700000000, 0 } };
         bool ok = html ? template_render_html(f->renderer, &run, text, &out, &err)
                        : template_render_text(f->renderer, &run, text, &out, &err);
-        struct str error = shared_get_str(value, "error");
+        struct str error = cases_get_str(value, "error");
         if (ok != want_ok)
-            shared_fail(what.p, "%s: %s", ok ? "rendered" : "failed", ok ? out.p : err.text);
+            cases_fail(what.p, "%s: %s", ok ? "rendered" : "failed", ok ? out.p : err.text);
         else if (ok && str_eq(text, STR("{{ template \"email.default.html\" . }}")))
             check_page(what.p, buf_view(&out), want);
         else if (ok)
-            shared_check_str(what.p, buf_view(&out), want);
+            cases_check_str(what.p, buf_view(&out), want);
         else
-            shared_pass();
+            cases_pass();
         if (f->verbose && !ok && error.p && !str_eq(error, err_text(&err)))
             printf("note %s\n  got  %s\n  want %.*s\n", what.p, err.text, STR_ARG(error));
     }
@@ -98,15 +98,15 @@ static void run_case(const json_t *value, size_t line, void *arg)
 int main(void)
 {
     struct fixture f = { .verbose = getenv("TOCSIN_VERBOSE") != NULL };
-    shared_begin("templates");
+    cases_begin("templates");
     struct template_set *set = default_templates_new();
     f.renderer = template_renderer_new(set);
     template_set_release(set);
-    shared_jsonl("alertmanager/templates/render.jsonl", run_case, &f);
-    if (shared_are_external())
-        shared_jsonl("alertmanager/templates/render_newer.jsonl", run_case, &f);
+    cases_jsonl("alertmanager/templates/render.jsonl", run_case, &f);
+    if (cases_are_external())
+        cases_jsonl("alertmanager/templates/render_newer.jsonl", run_case, &f);
     template_renderer_free(f.renderer);
     for (size_t i = 0; i < f.zones_count; i++)
         zone_release(f.zones[i]);
-    return shared_finish();
+    return cases_finish();
 }

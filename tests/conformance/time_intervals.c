@@ -1,5 +1,5 @@
 /* Time intervals: is the time inside? Zones come from the system's tzdata. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 #include "model/timeinterval.h"
 
 #include <stdio.h>
@@ -36,8 +36,8 @@ static bool read_times(const json_t *list, struct field *f, struct err *err)
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = json_array_get(list, i);
-        if (!interval_parse_times(shared_get_str(one, "start_time"),
-                                  shared_get_str(one, "end_time"), &f->v[i], err))
+        if (!interval_parse_times(cases_get_str(one, "start_time"), cases_get_str(one, "end_time"),
+                                  &f->v[i], err))
             return false;
     }
     return true;
@@ -82,12 +82,12 @@ static bool contains(const json_t *value, struct time_interval *iv, bool *result
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         if (!read_field(interval, &fields[i], err))
             return false;
-    struct str location = shared_get_str(interval, "location");
+    struct str location = cases_get_str(interval, "location");
     if (location.p != NULL && (iv->zone = load_zone(location, err)) == NULL)
         return false;
     struct wire_time t;
     int32_t offset_s;
-    if (!rfc3339_parse(shared_get_str(value, "time"), &t, &offset_s))
+    if (!rfc3339_parse(cases_get_str(value, "time"), &t, &offset_s))
         return err_set(err, ERR_INVALID, "bad time");
     *result = time_interval_contains(iv, t.s);
     return true;
@@ -98,22 +98,22 @@ static void run_case(const json_t *value, size_t line, void *arg)
     (void)arg;
     struct time_interval iv = { 0 };
     struct err err = { 0 };
-    bool inside = false, want = shared_get_bool(value, "contains", false);
+    bool inside = false, want = cases_get_bool(value, "contains", false);
     struct buf what = { 0 };
     buf_printf(&what, "line %zu", line);
     if (!contains(value, &iv, &inside, &err))
-        shared_fail(what.p, "%s", err.text);
+        cases_fail(what.p, "%s", err.text);
     else if (inside != want)
-        shared_fail(what.p, "inside: %d, want %d", inside, want);
+        cases_fail(what.p, "inside: %d, want %d", inside, want);
     else
-        shared_pass();
+        cases_pass();
     zone_release(iv.zone);
     buf_deinit(&what);
 }
 
 int main(void)
 {
-    shared_begin("time_intervals");
-    shared_jsonl("alertmanager/time_intervals.jsonl", run_case, NULL);
-    return shared_finish();
+    cases_begin("time_intervals");
+    cases_jsonl("alertmanager/time_intervals.jsonl", run_case, NULL);
+    return cases_finish();
 }

@@ -2,8 +2,8 @@
  * at their instants under a virtual clock, the recorded answers are given, and what each receiver hears is compared with
  * the recording, tolerance 0.3 s. Retries are jittered: their waits may be anything from half to one and a half times of
  * the nominal one. Case "basic" may repeat at either of two flushes (the recording's own note). */
-#include "lib/alert_world.h"
-#include "lib/shared.h"
+#include "lib/alert_fixture.h"
+#include "lib/cases.h"
 
 #include "base/map.h"
 
@@ -23,7 +23,7 @@ static const json_t *recorded(const struct replay *r, struct str name, size_t n)
     const json_t *list = json_object_get(r->doc, "received"), *item;
     size_t i;
     json_array_foreach (list, i, item)
-        if (str_eq(shared_get_str(item, "case"), name) && n-- == 0)
+        if (str_eq(cases_get_str(item, "case"), name) && n-- == 0)
             return item;
     return NULL;
 }
@@ -40,7 +40,7 @@ static enum send_verdict answer(void *arg, struct alert_world_sent *s, int64_t *
 {
     struct replay *r = arg;
     const json_t *want = recorded(r, s->receiver, heard_before(&r->w, s->receiver));
-    int64_t status = shared_get_int(want, "answer", 200);
+    int64_t status = cases_get_int(want, "answer", 200);
     *delay_ms = 2;
     return status < 300 ? SEND_DONE : status >= 500 ? SEND_RETRY : SEND_FAIL;
 }
@@ -70,7 +70,7 @@ static void configure(struct replay *r)
           "  repeat_interval: 1h\n  routes:\n");
     buf_c(&receivers, "receivers:\n- name: none\n");
     json_array_foreach (json_object_get(r->doc, "posted"), i, item) {
-        struct str name = shared_get_str(item, "case");
+        struct str name = cases_get_str(item, "case");
         if (map_put(&seen, arena_str(&a, name), r))
             continue;
         buf_printf(&yaml, "  - receiver: %.*s\n    matchers: ['case=\"%.*s\"']\n", STR_ARG(name),
@@ -93,11 +93,11 @@ static void configure(struct replay *r)
 static void post(struct replay *r, const json_t *item)
 {
     char labels[128];
-    struct str name = shared_get_str(item, "case"), n = shared_get_str(item, "n");
+    struct str name = cases_get_str(item, "case"), n = cases_get_str(item, "n");
     (void)snprintf(labels, sizeof labels, "alertname=T,case=%.*s,n=%.*s", STR_ARG(name),
                    STR_ARG(n));
-    alert_world_post_at(&r->w, labels, offset_ms(shared_get_str(item, "startsAt")),
-                        offset_ms(shared_get_str(item, "endsAt")));
+    alert_world_post_at(&r->w, labels, offset_ms(cases_get_str(item, "startsAt")),
+                        offset_ms(cases_get_str(item, "endsAt")));
 }
 
 static bool same_content(const struct alert_world_sent *s, const json_t *want)
@@ -113,7 +113,7 @@ static bool same_content(const struct alert_world_sent *s, const json_t *want)
             buf_c(&text, "(resolved)");
     }
     bool ok = str_eq(s->alerts, buf_view(&text)) &&
-              s->firing == str_eq(shared_get_str(want, "status"), STR("firing"));
+              s->firing == str_eq(cases_get_str(want, "status"), STR("firing"));
     buf_deinit(&text);
     return ok;
 }
@@ -145,13 +145,13 @@ static void check_case(const struct replay *r, struct str name, double end)
         if (!want) {
             if (str_eq(name, STR("basic")) && at > end - 2)
                 continue;
-            shared_fail("timing", "%.*s: call %zu at %.2f s is too many", STR_ARG(name), n + 1, at);
+            cases_fail("timing", "%.*s: call %zu at %.2f s is too many", STR_ARG(name), n + 1, at);
             return;
         }
         double want_at = json_number_value(json_object_get(want, "at"));
         if (!in_time(name, n, at, before, want_at) || !same_content(s, want)) {
-            shared_fail("timing", "%.*s: call %zu at %.2f s with %.*s, recorded at %.2f s",
-                        STR_ARG(name), n + 1, at, STR_ARG(s->alerts), want_at);
+            cases_fail("timing", "%.*s: call %zu at %.2f s with %.*s, recorded at %.2f s",
+                       STR_ARG(name), n + 1, at, STR_ARG(s->alerts), want_at);
             return;
         }
         before = at;
@@ -159,17 +159,17 @@ static void check_case(const struct replay *r, struct str name, double end)
     }
     const json_t *missing = recorded(r, name, n);
     if (missing && !str_eq(name, STR("basic")))
-        shared_fail("timing", "%.*s: call %zu is missing", STR_ARG(name), n + 1);
+        cases_fail("timing", "%.*s: call %zu is missing", STR_ARG(name), n + 1);
     else
-        shared_pass();
+        cases_pass();
 }
 
 int main(void)
 {
-    shared_begin("timing");
-    struct replay r = { .doc = shared_json("alertmanager/timing.json") };
+    cases_begin("timing");
+    struct replay r = { .doc = cases_json("alertmanager/timing.json") };
     if (!r.doc)
-        return shared_finish();
+        return cases_finish();
     alert_world_init(&r.w, 7);
     r.w.answer = answer;
     r.w.answer_arg = &r;
@@ -192,12 +192,12 @@ int main(void)
     alert_world_run(&r.w, (int64_t)lround((end - now) * 1000));
     struct map seen = { 0 };
     json_array_foreach (posted, i, item) {
-        struct str name = shared_get_str(item, "case");
+        struct str name = cases_get_str(item, "case");
         if (!map_put(&seen, name, &r))
             check_case(&r, name, end);
     }
     map_deinit(&seen);
     alert_world_deinit(&r.w);
     json_decref((json_t *)(uintptr_t)r.doc);
-    return shared_finish();
+    return cases_finish();
 }

@@ -1,12 +1,12 @@
 /* Chunks that a real server wrote: decoded, encoded again to the same bytes, and cut where it cut them. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "block/chunkenc/chunk.h"
-#include "block/chunkenc/histogram.h"
-#include "block/chunkenc/xor.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/histogram.h"
+#include "tsdb/block/chunkenc/xor.h"
 
 /* ---- floats ---- */
 
@@ -61,14 +61,14 @@ static void float_case(const char *name, const json_t *c)
         const json_t *chunk = json_array_get(chunks, i);
         struct buf bytes = { 0 };
         samples = json_object_get(chunk, "samples");
-        if (!shared_unhex(shared_get_str(chunk, "bytes"), &bytes))
-            shared_fail(name, "no hex");
+        if (!cases_unhex(cases_get_str(chunk, "bytes"), &bytes))
+            cases_fail(name, "no hex");
         else if (!floats_decode(buf_view(&bytes), samples))
-            shared_fail(name, "chunk %zu decodes to something else", i);
+            cases_fail(name, "chunk %zu decodes to something else", i);
         else if (!floats_encode(buf_view(&bytes), samples))
-            shared_fail(name, "chunk %zu encodes to other bytes", i);
+            cases_fail(name, "chunk %zu encodes to other bytes", i);
         else
-            shared_pass();
+            cases_pass();
         buf_deinit(&bytes);
     }
 }
@@ -117,12 +117,12 @@ static struct histogram_sample sample_of(struct arena *a, const json_t *layout, 
     struct histogram_sample out = { .t = json_integer_value(json_object_get(s, "t")) };
     bool stale = json_is_true(json_object_get(s, "stale"));
     double sum = stale ? stale_nan() : number(json_object_get(s, "sum"));
-    enum counter_reset_hint hint = (enum counter_reset_hint)shared_get_int(s, "hint", 0);
+    enum counter_reset_hint hint = (enum counter_reset_hint)cases_get_int(s, "hint", 0);
     if (is_float) {
         struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
         *h = (struct float_histogram){ .hint = hint, .sum = sum };
         if (!stale) {
-            h->schema = (int32_t)shared_get_int(layout, "schema", 0);
+            h->schema = (int32_t)cases_get_int(layout, "schema", 0);
             h->zero_threshold = number(json_object_get(layout, "zero_threshold"));
             h->count = number(json_object_get(s, "count"));
             h->zero_count = number(json_object_get(s, "zero_count"));
@@ -139,7 +139,7 @@ static struct histogram_sample sample_of(struct arena *a, const json_t *layout, 
     struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
     *h = (struct int_histogram){ .hint = hint, .sum = sum };
     if (!stale) {
-        h->schema = (int32_t)shared_get_int(layout, "schema", 0);
+        h->schema = (int32_t)cases_get_int(layout, "schema", 0);
         h->zero_threshold = number(json_object_get(layout, "zero_threshold"));
         h->count = (uint64_t)json_integer_value(json_object_get(s, "count"));
         h->zero_count = (uint64_t)json_integer_value(json_object_get(s, "zero_count"));
@@ -175,7 +175,7 @@ static bool histograms_decode(struct arena *a, struct str bytes, bool is_float,
     bool ok =
         histogram_reader_init(&r, is_float ? 3 : 2, (const uint8_t *)bytes.p, bytes.n, a, &err) &&
         r.n == json_array_size(samples) &&
-        r.flag >> 6 == shared_get_int(decoded, "counter_reset", -1);
+        r.flag >> 6 == cases_get_int(decoded, "counter_reset", -1);
     for (size_t i = 0; ok && i < r.n; i++) {
         struct histogram_sample want =
             sample_of(a, decoded, json_array_get(samples, i), "p", "n", is_float);
@@ -241,7 +241,7 @@ static bool histograms_cut(struct arena *a, const json_t *c)
         }
         if (open.n) {
             struct buf bytes = { 0 };
-            ok = want && shared_unhex(shared_get_str(want, "bytes"), &bytes) &&
+            ok = want && cases_unhex(cases_get_str(want, "bytes"), &bytes) &&
                  histogram_chunk_bytes(&open) <= bytes.n && memcmp(open.out.p, bytes.p, 2) == 0 &&
                  memcmp(open.out.p + 3, bytes.p + 3, histogram_chunk_bytes(&open) - 3) == 0;
             buf_deinit(&bytes);
@@ -267,29 +267,29 @@ static void histogram_case(const char *name, const json_t *c)
         const json_t *chunk = json_array_get(chunks, i),
                      *decoded = json_object_get(chunk, "decoded");
         struct buf bytes = { 0 };
-        bool is_float = str_eq(shared_get_str(chunk, "encoding"), STR("floathistogram"));
-        if (!str_contains(shared_get_str(chunk, "encoding"), STR("histogram")))
+        bool is_float = str_eq(cases_get_str(chunk, "encoding"), STR("floathistogram"));
+        if (!str_contains(cases_get_str(chunk, "encoding"), STR("histogram")))
             continue;
-        if (!shared_unhex(shared_get_str(chunk, "bytes"), &bytes))
-            shared_fail(name, "no hex");
+        if (!cases_unhex(cases_get_str(chunk, "bytes"), &bytes))
+            cases_fail(name, "no hex");
         else if (!histograms_decode(&a, buf_view(&bytes), is_float, decoded))
-            shared_fail(name, "chunk %zu decodes to something else", i);
+            cases_fail(name, "chunk %zu decodes to something else", i);
         else if (!histograms_encode(&a, buf_view(&bytes), is_float, decoded))
-            shared_fail(name, "chunk %zu encodes to other bytes", i);
+            cases_fail(name, "chunk %zu encodes to other bytes", i);
         else
-            shared_pass();
+            cases_pass();
         buf_deinit(&bytes);
     }
     if (histograms_cut(&a, c))
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(name, "what was appended gives other chunks");
+        cases_fail(name, "what was appended gives other chunks");
     arena_deinit(&a);
 }
 
 static void each_case(const char *file, void (*run)(const char *name, const json_t *c))
 {
-    json_t *doc = shared_json(file);
+    json_t *doc = cases_json(file);
     const char *name;
     json_t *c;
     if (!doc)
@@ -301,8 +301,8 @@ static void each_case(const char *file, void (*run)(const char *name, const json
 
 int main(void)
 {
-    shared_begin("tsdb_chunks");
+    cases_begin("tsdb_chunks");
     each_case("tsdb/xor-vectors/xor.json", float_case);
     each_case("tsdb/xor-vectors/histograms.json", histogram_case);
-    return shared_finish();
+    return cases_finish();
 }

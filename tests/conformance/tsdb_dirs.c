@@ -1,14 +1,14 @@
 /* Directories that real servers wrote: opened, and everything in them read. The dump must be promtool's line for line (in
  * any order), the raw samples those that the server answered; damaged ones start or refuse as recorded and keep exactly
  * the samples that the server kept. */
-#include "lib/shared.h"
+#include "lib/cases.h"
 
 #include "base/mem.h"
 #include "base/num.h"
-#include "io/fs_posix.h"
+#include "base/wire/gzip.h"
+#include "io/os/fs_posix.h"
 #include "model/duration.h"
 #include "tsdb/tsdb.h"
-#include "wire/gzip.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,14 +36,14 @@ static bool run(const char *fmt, ...)
 static bool unpack(const char *archive)
 {
     return run("rm -rf '%s' && mkdir -p '%s' && tar -C '%s' -xzf '%s'", scratch, scratch, scratch,
-               shared_path(archive));
+               cases_path(archive));
 }
 
 static bool read_gz(const char *file, struct buf *out)
 {
     struct buf packed = { 0 };
     struct err err;
-    bool ok = shared_read(file, &packed) && gzip_decode(buf_view(&packed), GZ_MAX, out, &err);
+    bool ok = cases_read(file, &packed) && gzip_decode(buf_view(&packed), GZ_MAX, out, &err);
     buf_deinit(&packed);
     return ok;
 }
@@ -98,10 +98,10 @@ static void compare_lines(const char *what, struct str got, struct str want)
     while (i < a.n && i < b.n && str_eq(a.v[i], b.v[i]))
         i++;
     if (a.n == b.n && i == a.n)
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(what, "%zu lines, want %zu; first difference: got %.*s, want %.*s", a.n, b.n,
-                    STR_ARG(i < a.n ? a.v[i] : STR_EMPTY), STR_ARG(i < b.n ? b.v[i] : STR_EMPTY));
+        cases_fail(what, "%zu lines, want %zu; first difference: got %.*s, want %.*s", a.n, b.n,
+                   STR_ARG(i < a.n ? a.v[i] : STR_EMPTY), STR_ARG(i < b.n ? b.v[i] : STR_EMPTY));
     mem_free(a.v);
     mem_free(b.v);
 }
@@ -206,11 +206,11 @@ static void compare_series(const char *what, struct querier *q, struct arena *a,
              same_value(json_string_value(json_object_get(h, "sum")), c.h[i]->sum);
     }
     if (ok && n == json_array_size(values) && hn == json_array_size(histograms))
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(name.p, "%s; %zu floats, want %zu; %zu histograms, want %zu %s",
-                    s ? "differs" : "not found", c.n, json_array_size(values), c.hn,
-                    json_array_size(histograms), err.text);
+        cases_fail(name.p, "%s; %zu floats, want %zu; %zu histograms, want %zu %s",
+                   s ? "differs" : "not found", c.n, json_array_size(values), c.hn,
+                   json_array_size(histograms), err.text);
     columns_deinit(&c);
     buf_deinit(&name);
 }
@@ -226,16 +226,16 @@ static void compare_exemplars(const char *what, struct querier *q, const json_t 
     for (size_t i = 0; i < json_array_size(want); i++)
         expected += json_array_size(json_object_get(json_array_get(want, i), "exemplars"));
     if (!querier_exemplars(q, &all, 1, &v, &n, &err)) {
-        shared_fail(what, "exemplars: %s", err.text);
+        cases_fail(what, "exemplars: %s", err.text);
         return;
     }
     for (size_t i = 0; i < n; i++)
         total += v[i].n;
     if (total == expected && n == json_array_size(want))
-        shared_pass();
+        cases_pass();
     else
-        shared_fail(what, "%zu exemplars of %zu series, want %zu of %zu", total, n, expected,
-                    json_array_size(want));
+        cases_fail(what, "%zu exemplars of %zu series, want %zu of %zu", total, n, expected,
+                   json_array_size(want));
 }
 
 static void compare_answers(const char *what, struct tsdb *db, const char *expect_file)
@@ -247,13 +247,13 @@ static void compare_answers(const char *what, struct tsdb *db, const char *expec
     json_error_t e;
     int64_t range = 0;
     if (!read_gz(expect_file, &text)) {
-        shared_fail(what, "cannot read %s", expect_file);
+        cases_fail(what, "cannot read %s", expect_file);
         return;
     }
     json_t *doc = json_loadb(text.p, text.n, JSON_ALLOW_NUL, &e);
     int64_t at = (int64_t)(json_number_value(json_object_get(doc, "at")) * 1000 + 0.5);
-    if (!duration_parse(shared_get_str(doc, "range"), &range, &err))
-        shared_fail(what, "%s", err.text);
+    if (!duration_parse(cases_get_str(doc, "range"), &range, &err))
+        cases_fail(what, "%s", err.text);
     arena_init(&a, ARENA_NO_LIMIT);
     if (storage_querier(tsdb_storage(db), &a, at - range + 1, at, &q, &err)) {
         const json_t *raw = json_object_get(doc, "raw");
@@ -279,13 +279,13 @@ static void run_fixture(const struct fixture *f)
     struct buf archive = { 0 }, got = { 0 }, want = { 0 };
     buf_printf(&archive, "tsdb/%s", f->archive);
     if (!unpack(archive.p)) {
-        shared_fail(f->archive, "cannot unpack");
+        cases_fail(f->archive, "cannot unpack");
         return;
     }
     for (int round = 0; round < 2; round++) { /* the second time over what the first left behind */
         struct tsdb *db = open_dir(f->ooo_ms, f->snapshot, &err);
         if (!db) {
-            shared_fail(f->archive, "does not open: %s", err.text);
+            cases_fail(f->archive, "does not open: %s", err.text);
             break;
         }
         if (f->dump) {
@@ -341,28 +341,28 @@ static void damaged_case(const char *name, const json_t *c)
     buf_printf(&what, "damaged %s", name);
     bool starts = json_is_true(json_object_get(c, "starts"));
     if (!unpack("tsdb/wal-corrupt/base.tar.gz")) {
-        shared_fail(what.p, "cannot unpack");
+        cases_fail(what.p, "cannot unpack");
     } else {
         struct buf summary = { 0 };
-        buf_c(&summary, shared_path("tsdb/wal-corrupt/cases-summary.json"));
-        if (!run("python3 '%s' '%s' '%s' '%s/data'", shared_path("tsdb/tools/mutate.py"), summary.p,
+        buf_c(&summary, cases_path("tsdb/wal-corrupt/cases-summary.json"));
+        if (!run("python3 '%s' '%s' '%s' '%s/data'", cases_path("tsdb/tools/mutate.py"), summary.p,
                  name, scratch)) {
-            shared_fail(what.p, "cannot apply the damage");
+            cases_fail(what.p, "cannot apply the damage");
         } else {
             struct tsdb *db = open_dir(0, false, &err);
             size_t series = 0, samples = 0;
             if (db)
                 count_series(db, &series, &samples);
             if ((db != NULL) != starts)
-                shared_fail(what.p, "%s: %s", db ? "starts, but should refuse" : "refuses",
-                            err.text);
-            else if (db && (series != (size_t)shared_get_int(c, "series", -1) ||
-                            samples != (size_t)shared_get_int(c, "samples", -1)))
-                shared_fail(what.p, "%zu series, %zu samples; want %lld, %lld", series, samples,
-                            (long long)shared_get_int(c, "series", -1),
-                            (long long)shared_get_int(c, "samples", -1));
+                cases_fail(what.p, "%s: %s", db ? "starts, but should refuse" : "refuses",
+                           err.text);
+            else if (db && (series != (size_t)cases_get_int(c, "series", -1) ||
+                            samples != (size_t)cases_get_int(c, "samples", -1)))
+                cases_fail(what.p, "%zu series, %zu samples; want %lld, %lld", series, samples,
+                           (long long)cases_get_int(c, "series", -1),
+                           (long long)cases_get_int(c, "samples", -1));
             else
-                shared_pass();
+                cases_pass();
             tsdb_close(db);
         }
         buf_deinit(&summary);
@@ -387,17 +387,17 @@ int main(void)
         { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0,
           true },
     };
-    shared_begin("tsdb_dirs");
+    cases_begin("tsdb_dirs");
     snprintf(scratch, sizeof scratch, "/tmp/tocsin-tsdb-dirs.%ld", (long)getpid());
     for (size_t i = 0; i < ARRAY_LEN(fixtures); i++)
         run_fixture(&fixtures[i]);
-    json_t *cases = shared_json("tsdb/wal-corrupt/cases-summary.json");
+    json_t *cases = cases_json("tsdb/wal-corrupt/cases-summary.json");
     const char *name;
     json_t *c;
     json_object_foreach (cases, name, c)
         damaged_case(name, c);
     json_decref(cases);
     if (!run("rm -rf '%s'", scratch))
-        shared_fail(scratch, "cannot be removed");
-    return shared_finish();
+        cases_fail(scratch, "cannot be removed");
+    return cases_finish();
 }

@@ -79,6 +79,12 @@ def text_of(path):
         return f.read()
 
 
+def flags_marked(attribute, path):
+    """Returns the names of the flags in a source file whose table entry sets the attribute."""
+    entries = re.findall(r'^    F\(\w+,\s+\w+,\s+"([\w.-]+)",(.*?)\),$', text_of(path), re.M | re.S)
+    return [name for name, rest in entries if f".{attribute} = true" in rest]
+
+
 def blocks(path, kind):
     return [body for what, body in FENCE.findall(text_of(path)) if what == kind]
 
@@ -179,10 +185,10 @@ def test_whatever_has_no_effect_is_on_the_page_of_differences():
     ]
     names = re.findall(
         r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true',
-        text_of(os.path.join(ROOT, "src", "cmd", "tocsin", "flags.c")),
+        text_of(os.path.join(ROOT, "src", "server", "options", "flags.c")),
     )
     roles = page[page.index("## Thanos's roles") :]
-    for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):
+    for path in glob.glob(os.path.join(ROOT, "src", "server", "thanos", "*_role.c")):
         for name in re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true', text_of(path)):
             assert f"`--{name}`" in roles, f"{path}: {name} has no effect and is not listed"
     keys = re.findall(
@@ -321,17 +327,8 @@ def test_the_metrics_to_watch_are_exposed():
 
 def test_the_map_is_the_tree():
     page = text_of(os.path.join(ROOT, "ARCHITECTURE.md"))
-    floors = {}
-    for line in text_of(os.path.join(ROOT, "tools", "floors.txt")).splitlines():
-        if line and not line.startswith("#"):
-            number, name = line.split()
-            if os.path.isdir(os.path.join(ROOT, "src", name)):
-                floors.setdefault(int(number), set()).add(name)
-    drawn = {
-        int(n): set(names.split())
-        for n, names in re.findall(r"^\| (\d+) \| ([a-z ]+) \|", page, re.M)
-    }
-    assert drawn == floors, f"drawn {drawn}\nis {floors}"
+    directories = {entry.name for entry in os.scandir(os.path.join(ROOT, "src")) if entry.is_dir()}
+    assert set(re.findall(r"^\| \[`(\w+)`\]\(src/", page, re.M)) == directories
     sources = [
         os.path.join(folder, f)
         for folder, _, files in os.walk(os.path.join(ROOT, "src"))
@@ -374,7 +371,7 @@ def test_every_flag_that_a_page_names_exists():
             name.replace("[no-]", "") for name in re.findall(r"--((?:\[no-\])?[a-z][\w.-]*)", text)
         }
     for path in glob.glob(
-        os.path.join(ROOT, "src", "thanos", "*_role.c")
+        os.path.join(ROOT, "src", "server", "thanos", "*_role.c")
     ):  # older names that are accepted and not shown
         known |= set(re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.hidden = true', text_of(path)))
     assert "config.file" in known and "alertmanager.url" in known and len(known) > 80

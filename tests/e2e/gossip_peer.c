@@ -8,14 +8,14 @@
  * Lines: `listening NAME ADDRESS`, `started [ERROR]`, `member joined|left NAME tocsin=0|1`, `view ready=0|1 position=N
  * NAME=ADDRESS...`, `deliver KEY update|full HEX`, `need_state own=0|1`, `left`. */
 #include "base/base64.h"
+#include "base/crypto/aead.h"
 #include "base/mem.h"
-#include "crypto/aead.h"
 #include "gossip/gossip_io.h"
-#include "http/client_config.h"
-#include "io/clock_io.h"
-#include "io/fs_posix.h"
-#include "io/loop.h"
-#include "io/tls.h"
+#include "io/http/client_config.h"
+#include "io/net/tls.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/loop.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -957,7 +957,7 @@ def test_budgets_hold(w, b):
     budget(
         "growth of the binary",
         os.path.getsize(
-            *glob.glob(f"{BIN}/CMakeFiles/tocsin_web.dir/**/embedded.S.o", recursive=True)
+            *glob.glob(f"{BIN}/CMakeFiles/tocsin_server_web.dir/**/embedded.S.o", recursive=True)
         ),
         400_000,
     )

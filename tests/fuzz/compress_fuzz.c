@@ -1,9 +1,9 @@
 /* Any bytes as snappy, zstd, gzip or deflate: decoded within the limit or refused. The first byte chooses. */
 #include "base/base64.h"
+#include "base/wire/gzip.h"
+#include "base/wire/snappy.h"
+#include "base/wire/zstd.h"
 #include "lib/zlib_decode.h"
-#include "wire/gzip.h"
-#include "wire/snappy.h"
-#include "wire/zstd.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 /* Any bytes as a configuration, in each matcher mode: loaded, dumped, and dropped without a leak or an assert. A dump is
  * taken again, since secrets and filled-in defaults are legal input. */
-#include "config/config.h"
-#include "config/lint.h"
+#include "server/config/config.h"
+#include "server/config/lint.h"
 
 #include <stdint.h>
 

@@ -3,8 +3,8 @@
  * Input: a byte that says from which resolution, then pieces that 0xfe ends, each an encoding and bytes. A piece is a raw chunk; or one of
  * the parts of an aggregate chunk, and the bits above its encoding say which of them. */
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
-#include "downsample/downsample.h"
+#include "longterm/downsample/downsample.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 #define FIVE_MINUTES_MS 300000
 #define HOUR_MS         3600000

@@ -1,6 +1,6 @@
 /* Any text as an address list: what is taken can be said in an SMTP command. And any text as a header and as a body: what
  * is written has only printable ASCII and whole lines. */
-#include "notify/receivers/email_message.h"
+#include "dispatch/notify/receivers/email_message.h"
 
 #include <stdint.h>
 #include <string.h>

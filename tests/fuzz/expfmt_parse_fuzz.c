@@ -1,7 +1,7 @@
 /* Any bytes as an exposition: entries or an error. What an entry says lies in the text, labels decode within their bounds,
  * and a second pass that expects the series of the first gives the same entries. First byte: syntax and options; with 0x20
  * classic histograms are made native. */
-#include "expfmt/starts.h"
+#include "model/expfmt/starts.h"
 
 #include <string.h>
 

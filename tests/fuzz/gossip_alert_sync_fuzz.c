@@ -1,6 +1,6 @@
 /* Messages of the alert repair, at a replica that knows one other and has a handful of alerts: the first byte of each
  * picks the kind. */
-#include "gossip/alert_sync.h"
+#include "cluster/alert_sync.h"
 
 #include <stdlib.h>
 

@@ -1,10 +1,10 @@
 /* Frames of HTTP/2 and gRPC, sent over loopback to the server, or to the client as its answer. The first byte chooses: bit 0 the client; bit 1
  * that the rest is the body of a call that is right otherwise, instead of frames. An answer that is called good consists of whole messages. */
-#include "io/grpc_client.h"
-#include "io/grpc_server.h"
+#include "io/grpc/grpc_client.h"
+#include "io/grpc/grpc_server.h"
 
 #include "base/lock.h"
-#include "io/thread.h"
+#include "io/os/thread.h"
 
 #include <signal.h>
 #include <sys/socket.h>

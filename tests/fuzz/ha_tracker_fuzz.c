@@ -1,5 +1,5 @@
 /* What peers say of their elections. */
-#include "remote/ha_tracker.h"
+#include "longterm/remote/ha_tracker.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,8 +1,8 @@
 /* A series of histograms whose layouts differ, written into chunks: each reads back with the buckets that it had. All are valid by
  * construction, because a search does not find two in a row whose spans, buckets and count agree. First byte: floats or integers. */
-#include "block/chunkenc/chunk.h"
-#include "block/chunkenc/histogram.h"
 #include "model/sample.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/histogram.h"
 
 enum { SAMPLES_MAX = 16, SPANS_MAX = 3, LENGTH_MAX = 3 };
 

@@ -1,11 +1,11 @@
 /* Everything a request's lines are read for: media types, Accept, credentials, query strings, addresses, routes. */
-#include "http/auth.h"
-#include "http/header.h"
-#include "http/ip.h"
-#include "http/message.h"
-#include "http/oauth.h"
-#include "http/proxy.h"
-#include "http/router.h"
+#include "base/url/ip.h"
+#include "io/auth/auth.h"
+#include "io/auth/oauth.h"
+#include "io/http/header.h"
+#include "io/http/message.h"
+#include "io/http/proxy.h"
+#include "io/http/router.h"
 
 #include <stdint.h>
 

@@ -1,6 +1,6 @@
 /* A mail server that says anything: the dialogue ends or waits, and keeps within its bounds. The first byte chooses the
  * job, the rest is what the server says; 0x00 stands for the end of a TLS handshake. */
-#include "http/smtp.h"
+#include "io/smtp/smtp.h"
 
 #include <stdint.h>
 

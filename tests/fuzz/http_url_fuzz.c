@@ -1,7 +1,7 @@
 /* URLs: whatever is taken, writes to a text that is taken again and writes the same; joins and references do not crash. One
  * text is an exception, in Go too: where there is no host, a path that begins with two slashes ("/%2Fa" written with its escape
  * undone, because something else in it needs one) reads as one. */
-#include "http/url.h"
+#include "base/url/url.h"
 
 #include <stdint.h>
 #include <string.h>

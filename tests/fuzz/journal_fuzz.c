@@ -2,9 +2,9 @@
  * frames, and opening again finds the same ones. Input: a byte that says how many frames, a length byte and payload
  * for each, and the rest as raw bytes that follow the frames. The last two bytes choose one to change. */
 #include "base/bytes.h"
-#include "journal/journal.h"
+#include "base/wire/crc.h"
+#include "cluster/journal/journal.h"
 #include "lib/memfs.h"
-#include "wire/crc.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /* Any bytes through the JSON reader: what reads well writes well, and reads the same again. */
-#include "json/reader.h"
-#include "json/writer.h"
+#include "base/json/reader.h"
+#include "base/json/writer.h"
 
 #include <stddef.h>
 #include <stdint.h>

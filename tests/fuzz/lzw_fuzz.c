@@ -1,5 +1,5 @@
 /* LZW: any bytes decode within the limit or fail; any bytes encode to something that decodes to them. */
-#include "wire/lzw.h"
+#include "base/wire/lzw.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* Any bytes as a message of the mesh: a walk ends, and what was understood is written to bytes that read the same. */
-#include "wire/msgpack.h"
+#include "base/wire/msgpack.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* Entries of the notification log from a peer or a file: what is accepted can be asked, and is written as it came. */
-#include "nflog/nflog.h"
+#include "dispatch/nflog/nflog.h"
 
 #include <stdlib.h>
 

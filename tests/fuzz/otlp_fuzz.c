@@ -1,6 +1,6 @@
 /* OTLP metrics into a store in memory, as protobuf and as JSON; the first byte chooses how names are translated. */
-#include "remote/receive.h"
-#include "storage/memory.h"
+#include "longterm/remote/receive.h"
+#include "model/storage/memory.h"
 
 #include <stddef.h>
 #include <stdint.h>

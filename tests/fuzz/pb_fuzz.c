@@ -1,5 +1,5 @@
 /* Any bytes as a protobuf message, and as a stream of delimited ones: walks end, and fields written again read the same. */
-#include "wire/pb.h"
+#include "base/wire/pb.h"
 
 #include <stddef.h>
 #include <stdint.h>

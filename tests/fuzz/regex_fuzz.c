@@ -1,6 +1,6 @@
 /* Any bytes as a pattern and a subject: nothing crashes, the fast paths agree with the automaton. */
 #include "base/buf.h"
-#include "regex/regex.h"
+#include "base/regex/regex.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

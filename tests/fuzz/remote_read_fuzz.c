@@ -1,7 +1,7 @@
 /* Remote read: requests to a server, and answers to a client, as samples and as frames. */
-#include "remote/read.h"
-#include "remote/read/client_int.h"
-#include "storage/memory.h"
+#include "longterm/remote/read.h"
+#include "longterm/remote/read/client_int.h"
+#include "model/storage/memory.h"
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /* Lists of objects and refusals, as S3, Google or Azure may answer them. */
-#include "objstore/azure_int.h"
-#include "objstore/s3.h"
+#include "longterm/objstore/azure_int.h"
+#include "longterm/objstore/s3.h"
 
 #include <stddef.h>
 #include <stdint.h>

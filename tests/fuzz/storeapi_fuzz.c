@@ -1,9 +1,9 @@
 /* StoreAPI's messages, as a client or a store may send them: requests, frames with their chunks, lists, and who a store is; and what Prometheus
  * says in JSON, on its way into messages. */
-#include "globalview/dedup.h"
-#include "globalview/rules.h"
-#include "globalview/targets.h"
-#include "storeapi/topics.h"
+#include "longterm/querier/dedup.h"
+#include "longterm/querier/rules.h"
+#include "longterm/querier/targets.h"
+#include "longterm/storeapi/metadata_apis.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

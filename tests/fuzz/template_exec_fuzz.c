@@ -1,5 +1,5 @@
 /* Any text is rendered as a template over a little data, within narrow bounds: it must end, and soon. */
-#include "template/template.h"
+#include "model/template/template.h"
 
 #include <stdint.h>
 

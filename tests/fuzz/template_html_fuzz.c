@@ -1,6 +1,6 @@
 /* The first half of the input is HTML around an action, the second half the value: whatever the context, the value must
  * not bring a tag or a quote of its own into text. And any text at all is escaped without harm. */
-#include "template/template.h"
+#include "model/template/template.h"
 
 #include <stdint.h>
 

@@ -1,6 +1,6 @@
 /* meta.json of a block in a bucket: refused, or read to what is the same after it was written and read again. */
 #include "base/mem.h"
-#include "bucketblocks/thanos_meta.h"
+#include "longterm/block/thanos_meta.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

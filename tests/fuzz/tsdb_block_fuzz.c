@@ -3,12 +3,12 @@
  * (file and high byte of the place, low byte of the place, what to do, operand). */
 #include "base/bytes.h"
 #include "base/mem.h"
-#include "block/bytes.h"
-#include "block/compact.h"
-#include "block/index/format_int.h"
+#include "base/wire/crc.h"
 #include "lib/memfs.h"
+#include "tsdb/block/bytes.h"
+#include "tsdb/block/compact.h"
+#include "tsdb/block/index/format_int.h"
 #include "tsdb/tools.h"
-#include "wire/crc.h"
 
 #include <stdio.h>
 

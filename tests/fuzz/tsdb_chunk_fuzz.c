@@ -2,9 +2,9 @@
  * it gives the same samples. First byte: the encoding. */
 #include "base/buf.h"
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
-#include "block/chunkenc/histogram.h"
-#include "block/chunkenc/xor.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/histogram.h"
+#include "tsdb/block/chunkenc/xor.h"
 
 #include <string.h>
 

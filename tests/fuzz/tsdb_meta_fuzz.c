@@ -1,8 +1,8 @@
 /* Any bytes as the small files of a block: meta.json and tombstones (given a right checksum). What is read is written again
  * and reads the same. */
 #include "base/bytes.h"
-#include "block/meta.h"
-#include "block/tombstones.h"
+#include "tsdb/block/meta.h"
+#include "tsdb/block/tombstones.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

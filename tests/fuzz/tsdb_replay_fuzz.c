@@ -5,11 +5,11 @@
  * Input: pieces of a destination byte, a length byte and so many bytes. */
 #include "base/bytes.h"
 #include "base/log.h"
-#include "block/bytes.h"
+#include "base/wire/crc.h"
 #include "lib/memfs.h"
+#include "tsdb/block/bytes.h"
 #include "tsdb/tsdb.h"
-#include "tsdb/wal/log_int.h"
-#include "wire/crc.h"
+#include "tsdb/wal/wal_int.h"
 
 #include <fcntl.h>
 

@@ -1,8 +1,8 @@
 /* Any bytes as YAML: what is taken is written and read until its forms have settled (-.0 becomes -0, then 0); from then
  * on writings are equally long (go-yaml's order of keys is no total order where digits abound). */
-#include "yaml/bind.h"
-#include "yaml/doc.h"
-#include "yaml/emit.h"
+#include "base/yaml/bind.h"
+#include "base/yaml/doc.h"
+#include "base/yaml/emit.h"
 
 #include <stdint.h>
 #include <stdlib.h>

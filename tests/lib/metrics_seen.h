@@ -2,7 +2,7 @@
 #ifndef TOCSIN_TESTS_LIB_METRICS_SEEN_H
 #define TOCSIN_TESTS_LIB_METRICS_SEEN_H
 
-#include "base/metric_of_process.h"
+#include "base/metric_global.h"
 
 #include <math.h>
 #include <string.h>

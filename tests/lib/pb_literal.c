@@ -1,6 +1,6 @@
 #include "lib/pb_literal.h"
 
-#include "wire/pb.h"
+#include "base/wire/pb.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,10 +3,10 @@
 #include "base/base64.h"
 #include "base/num.h"
 #include "base/utf8.h"
+#include "base/wire/pb.h"
+#include "base/wire/varint.h"
 #include "lib/scenario.h"
 #include "model/sample.h"
-#include "wire/pb.h"
-#include "wire/varint.h"
 
 #include <math.h>
 

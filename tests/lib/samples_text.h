@@ -8,8 +8,8 @@
 #ifndef TOCSIN_TESTS_LIB_SAMPLES_TEXT_H
 #define TOCSIN_TESTS_LIB_SAMPLES_TEXT_H
 
-#include "block/chunkenc/aggr.h"
-#include "block/rechunk.h"
+#include "tsdb/block/chunkenc/aggr.h"
+#include "tsdb/block/rechunk.h"
 
 /* All in the scenario's arena. One chunk; of "damaged" or "damaged histograms" one that cannot be read, of no text CHUNK_NONE. */
 struct encoded_chunk chunk_of_text(struct str text);

@@ -1,7 +1,7 @@
 /* Names that are made at one time are in the order in which they were given. */
 #include "lib/spy_blocks.h"
 
-#include "lib/given_block.h"
+#include "lib/block_fixture.h"
 #include "model/duration.h"
 
 static struct {

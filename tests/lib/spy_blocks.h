@@ -1,7 +1,7 @@
 /* Blocks in the bucket of spy_bucket.h. A block `a` is <a> in steps and in what they say; those that the program under test makes are <1>, <2> ...
  *
  *     block a 0h 2h [LABELS]      server=x unless it is said; made at its end, or --made=, and uploaded then, or --uploaded=
- *           [--series=1] [--step=1h] [--offset=0s] [--value=0]            as in given_block.h
+ *           [--series=1] [--step=1h] [--offset=0s] [--value=0]            as in block_fixture.h
  *           [--bare]                                                      nothing but meta.json
  *           [--in=FOLDER]                                                 on the disk, as Prometheus has it, with files of one word
  *           [--resolution=5m] [--level=2] [--sources=a,b] [--parent=a] [--samples=N] [--tombstones=N] [--source=ruler] [--rewrites=JSON]
@@ -14,8 +14,8 @@
 #ifndef TOCSIN_TESTS_LIB_SPY_BLOCKS_H
 #define TOCSIN_TESTS_LIB_SPY_BLOCKS_H
 
-#include "bucketblocks/bucketblocks.h"
 #include "lib/spy_bucket.h"
+#include "longterm/block/bucketblocks.h"
 
 void spy_blocks_begin(void); /* in the place of spy_bucket_begin() */
 void spy_blocks_block(void);

@@ -13,7 +13,7 @@
 
 #include "lib/memfs.h"
 #include "lib/scenario.h"
-#include "objstore/bucket.h"
+#include "longterm/objstore/bucket.h"
 
 struct spy_site {
     struct memfs *disk;

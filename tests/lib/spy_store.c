@@ -2,10 +2,10 @@
 #include "lib/spy_store.h"
 
 #include "base/mem.h"
-#include "block/rechunk.h"
 #include "lib/scenario.h"
-#include "storage/admin.h"
-#include "storage/memory.h"
+#include "model/storage/admin.h"
+#include "model/storage/memory.h"
+#include "tsdb/block/rechunk.h"
 
 static struct {
     struct storage base, *inner;

@@ -11,7 +11,7 @@
 #ifndef TOCSIN_TESTS_LIB_SPY_STORE_H
 #define TOCSIN_TESTS_LIB_SPY_STORE_H
 
-#include "storage/storage.h"
+#include "model/storage/storage.h"
 
 struct storage *spy_store_begin(void); /* there is one at a time */
 void spy_store_end(void);

@@ -1,11 +1,11 @@
 #include "lib/visit.h"
 
 #include "base/mem.h"
+#include "base/wire/gzip.h"
+#include "base/wire/snappy.h"
+#include "base/wire/varint.h"
 #include "lib/pb_text.h"
 #include "lib/scenario.h"
-#include "wire/gzip.h"
-#include "wire/snappy.h"
-#include "wire/varint.h"
 
 #include <jansson.h>
 #include <stdlib.h>

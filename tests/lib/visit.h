@@ -11,7 +11,7 @@
 #ifndef TOCSIN_TESTS_LIB_VISIT_H
 #define TOCSIN_TESTS_LIB_VISIT_H
 
-#include "api/api.h"
+#include "server/api/api.h"
 
 struct visit {
     struct arena arena;

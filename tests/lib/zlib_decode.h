@@ -2,7 +2,7 @@
 #ifndef TOCSIN_TESTS_ZLIB_DECODE_H
 #define TOCSIN_TESTS_ZLIB_DECODE_H
 
-#include "wire/unpack.h"
+#include "base/wire/unpack.h"
 
 static inline bool zlib_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {

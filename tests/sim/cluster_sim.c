@@ -1,4 +1,4 @@
-/* Five replicas under a seed: the real stores, dispatchers and claims (lib/alert_world.h) on the real mesh (lib/mesh_world.h).
+/* Five replicas under a seed: the real stores, dispatchers and claims (lib/alert_fixture.h) on the real mesh (lib/gossip_fixture.h).
  * Senders tell every replica; silences are made at any of them; one receiver hears all.
  *
  *     cluster_sim [--seeds N] [--seed S] [--jobs J]
@@ -24,10 +24,10 @@
  *
  * A schedule is its seed: prints seed=0x… and on failure how to replay it. */
 #include "base/bytes.h"
+#include "base/crypto/aead.h"
 #include "base/mem.h"
-#include "crypto/aead.h"
-#include "lib/alert_world.h"
-#include "lib/mesh_world.h"
+#include "lib/alert_fixture.h"
+#include "lib/gossip_fixture.h"
 #include "lib/seeds.h"
 
 #include <stdio.h>
@@ -153,7 +153,7 @@ static void tell_claim(const struct sim *s, size_t i, const char *what, uint64_t
 
 static struct sim *current; /* callbacks of a replica know only its number */
 
-/* ---- A replica: the glue that alertmanager/alert_thread.c is ---- */
+/* ---- A replica: the glue that server/alertmanager/alert_thread.c is ---- */
 
 static bool awake(const struct sim *s, size_t i)
 {
@@ -300,7 +300,7 @@ static void state(void *arg, struct world *w, size_t i, bool own, struct buf *ou
     buf_deinit(&data);
 }
 
-/* As alertmanager/mesh_thread.c: who failed a short time ago is still in the view, but no member. */
+/* As server/alertmanager/gossip_thread.c: who failed a short time ago is still in the view, but no member. */
 static struct claim_member claims_as(struct sim *s, size_t i, struct str name)
 {
     struct gossip *g = world_gossip(s->world, i);

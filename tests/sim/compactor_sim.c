@@ -12,12 +12,12 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "block/block.h"
-#include "block/chunkenc/aggr.h"
-#include "compactor/compactor.h"
-#include "lib/given_block.h"
+#include "lib/block_fixture.h"
 #include "lib/memfs.h"
 #include "lib/seeds.h"
+#include "longterm/compact/compactor.h"
+#include "tsdb/block/block.h"
+#include "tsdb/block/chunkenc/aggr.h"
 
 #include <fcntl.h>
 #include <stdio.h>

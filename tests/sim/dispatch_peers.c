@@ -14,7 +14,7 @@
  * A schedule is its seed. Prints seed=0x… first; on failure how to replay it. */
 #include "base/mem.h"
 #include "base/num.h"
-#include "lib/alert_world.h"
+#include "lib/alert_fixture.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -12,7 +12,7 @@
  *
  * A schedule is its seed. Prints seed=0x… first; on failure how to replay it. */
 #include "base/num.h"
-#include "lib/alert_world.h"
+#include "lib/alert_fixture.h"
 #include "lib/silence_match.h"
 
 #include <stdio.h>

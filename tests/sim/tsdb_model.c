@@ -20,8 +20,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "block/file.h"
 #include "lib/memfs.h"
+#include "tsdb/block/file.h"
 #include "tsdb/tsdb.h"
 
 #include <fcntl.h>

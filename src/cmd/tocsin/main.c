@@ -1,16 +1,16 @@
 /* The server's entry: the command line, the log, then app. */
-#include "app/app.h"
 #include "base/fs.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "cmd/commit.h"
 #include "cmd/tocsin/roles.h"
-#include "ctl/ctl.h"
-#include "ctl/flag.h"
-#include "io/crash.h"
-#include "io/service.h"
-#include "io/signals.h"
-#include "process/options.h"
+#include "cmd/tocsinctl/ctl.h"
+#include "io/flags/flag.h"
+#include "io/os/crash.h"
+#include "io/os/signals.h"
+#include "io/os/systemd.h"
+#include "server/app.h"
+#include "server/options/options.h"
 
 #include <stdio.h>
 #include <stdlib.h>

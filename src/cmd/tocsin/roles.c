@@ -1,10 +1,10 @@
 /* Roles, a row each. */
 #include "cmd/tocsin/roles.h"
 
-#include "app/app.h"
 #include "base/log.h"
 #include "cmd/commit.h"
-#include "io/clock_io.h"
+#include "io/os/clock_io.h"
+#include "server/app.h"
 
 #include <stdio.h>
 

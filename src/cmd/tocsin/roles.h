@@ -3,7 +3,7 @@
 #define TOCSIN_CMD_TOCSIN_ROLES_H
 
 #include "base/str.h"
-#include "thanos/role.h"
+#include "server/thanos/role.h"
 
 /* The one that argv names, behind flags that all of them have if any. NULL: none. */
 const struct role *role_find(struct arena *a, int argc, char **argv);

@@ -1,6 +1,6 @@
 /* The command line's entry; everything is in ctl/. */
 #include "cmd/commit.h"
-#include "ctl/ctl.h"
+#include "cmd/tocsinctl/ctl.h"
 
 int main(int argc, char **argv)
 {

@@ -2,7 +2,7 @@
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_CONFIG_H
 #define TOCSIN_DISCOVERY_KUBERNETES_CONFIG_H
 
-#include "discovery/kind.h"
+#include "discovery/provider.h"
 
 struct kubernetes_namespaces {
     bool own_namespace;

@@ -5,11 +5,11 @@
  * Which events concern which groups is upstream's choice, gaps included (a pod's new label reaches its endpoints with the next
  * event of theirs): see concerned(). */
 #include "base/log.h"
-#include "discovery/kinds/rows.h"
 #include "discovery/kubernetes/selector.h"
 #include "discovery/kubernetes/targets.h"
 #include "discovery/kubernetes/watch.h"
-#include "http/config_types.h"
+#include "discovery/providers/registry.h"
+#include "io/http/config_types.h"
 
 static const char *const roles[] = { "node",          "pod",     "service", "endpoints",
                                      "endpointslice", "ingress", NULL };

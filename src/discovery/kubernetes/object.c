@@ -2,7 +2,7 @@
  * hundred thousand pods take what they need and not a page each. */
 #include "discovery/kubernetes/object.h"
 
-#include "discovery/js.h"
+#include "discovery/json.h"
 
 static struct str text(struct arena *a, const json_t *object, const char *key)
 {

@@ -4,7 +4,7 @@
 
 #include "base/arena.h"
 #include "base/err.h"
-#include "yaml/bind.h"
+#include "base/yaml/bind.h"
 
 #include <jansson.h>
 #include <stdbool.h>

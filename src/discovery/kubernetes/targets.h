@@ -3,7 +3,7 @@
 #define TOCSIN_DISCOVERY_KUBERNETES_TARGETS_H
 
 #include "base/map.h"
-#include "discovery/draft.h"
+#include "discovery/group_builder.h"
 #include "discovery/kubernetes/config.h"
 #include "discovery/kubernetes/object.h"
 

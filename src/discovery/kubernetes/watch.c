@@ -6,7 +6,7 @@
 #include "discovery/kubernetes/watch.h"
 
 #include "base/log.h"
-#include "discovery/js.h"
+#include "discovery/json.h"
 
 #include <stdio.h>
 

@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
-#include "tsdb/head/steady_int.h"
+#include "tsdb/head/append_fast_int.h"
 #include "tsdb/wal/packed_samples_int.h"
 
 #define RECORD_BYTES (1u << 20)

@@ -16,16 +16,16 @@
 #define TOCSIN_TSDB_HEAD_HEAD_INT_H
 
 #include "base/rng.h"
-#include "block/block.h"
-#include "block/chunkenc/histogram.h"
-#include "block/chunkenc/xor.h"
-#include "block/rechunk.h"
+#include "tsdb/block/block.h"
+#include "tsdb/block/chunkenc/histogram.h"
+#include "tsdb/block/chunkenc/xor.h"
+#include "tsdb/block/rechunk.h"
+#include "tsdb/head/chunk_buffer_int.h"
 #include "tsdb/head/isolation_int.h"
 #include "tsdb/head/mapper_int.h"
 #include "tsdb/head/memindex_int.h"
-#include "tsdb/head/pieces_int.h"
 #include "tsdb/head/recent_int.h"
-#include "tsdb/head/selections_int.h"
+#include "tsdb/head/select_cache_int.h"
 #include "tsdb/tsdb.h"
 #include "tsdb/wal/checkpoint_int.h"
 #include "tsdb/wal/record_int.h"
@@ -404,7 +404,7 @@ bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, u
  * opens the logs for writing. min_valid: end of the newest in-order block (INT64_MIN: none). */
 MUST_CHECK bool head_replay(struct head *h, int64_t min_valid, struct err *err);
 
-/* ---- collect.c: memory and the log shrink ---- */
+/* ---- gc.c: memory and the log shrink ---- */
 /* Everything below mint is in blocks. Memory goes as soon as no reader needs it. */
 void head_truncate(struct head *h, int64_t mint);
 /* What truncation and collection have left to do; called by every maintenance. */
@@ -425,7 +425,7 @@ MUST_CHECK bool head_plan_log_cut(struct head *h, struct log_cut *cut,
 MUST_CHECK bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint,
                                   struct err *err);
 
-/* ---- log_watch.c ---- */
+/* ---- wal_watch.c ---- */
 /* Are the files as they were written? Mends chunks_head and the write-behind log; true: the log needs *cut. Called by every maintenance,
  * and a last time when nobody appends any more. */
 bool head_watch_files(struct head *h, enum wal_look how, struct log_cut *cut);

@@ -14,8 +14,8 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "block/bytes.h"
-#include "wire/crc.h"
+#include "base/wire/crc.h"
+#include "tsdb/block/bytes.h"
 
 #define HEAD_MAGIC        0x0130BC91u
 #define HEAD_VERSION      1

@@ -8,7 +8,7 @@
 #define TOCSIN_TSDB_HEAD_MAPPER_INT_H
 
 #include "base/lock.h"
-#include "block/file.h"
+#include "tsdb/block/file.h"
 
 #include <stdatomic.h>
 

@@ -11,7 +11,7 @@
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/symtab.h"
-#include "block/index/postings.h"
+#include "tsdb/block/index/postings.h"
 
 struct sym_pair {
     sym name, value;

@@ -8,8 +8,8 @@
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
-#include "storage/merge.h"
+#include "model/storage/merge.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 #define LABELS_AHEAD 64 /* series whose labels are made under one taking of the index lock */
 

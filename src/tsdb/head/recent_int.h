@@ -2,14 +2,14 @@
  * again, and an open chunk can only be read from its beginning; but what has come since the last time is mostly one sample, and
  * that is in the series' record.
  *
- * Kept for selections that are asked for repeatedly (selections_int.h). Everything is dropped when the head is truncated: what is
+ * Kept for selections that are asked for repeatedly (select_cache_int.h). Everything is dropped when the head is truncated: what is
  * still wanted is back after one reading. Floats only, and only of series without anything out of order or deleted.
  *
  * Thread: any, with the series' stripe held. Bounds: RECENT_SAMPLES_MAX of a series, RECENT_BYTES_MAX in all. */
 #ifndef TOCSIN_TSDB_HEAD_RECENT_INT_H
 #define TOCSIN_TSDB_HEAD_RECENT_INT_H
 
-#include "storage/storage.h"
+#include "model/storage/storage.h"
 
 #include <stdatomic.h>
 

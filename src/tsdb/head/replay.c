@@ -18,7 +18,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
-#include "block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/head/stage_io.h"
 #include "tsdb/wal/checkpoint_int.h"
 

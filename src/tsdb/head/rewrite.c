@@ -4,7 +4,7 @@
  * has them: nothing else would, when that is damaged in its turn. What is there twice is passed over at replay. */
 #include "tsdb/head/head_int.h"
 
-#include "block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 struct rewriting {
     struct head *h;

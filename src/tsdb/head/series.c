@@ -13,8 +13,8 @@
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
-#include "tsdb/head/steady_int.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/head/append_fast_int.h"
 
 #include <math.h>
 

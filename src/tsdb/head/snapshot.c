@@ -8,7 +8,7 @@
 
 #include "base/log.h"
 #include "base/num.h"
-#include "block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 enum { SNAPSHOT_SERIES = 1, SNAPSHOT_TOMBSTONES = 2, SNAPSHOT_EXEMPLARS = 3 };
 #define LAST_SAMPLES 4 /* places for the newest samples; only the last one's value is used */

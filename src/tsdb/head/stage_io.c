@@ -12,7 +12,7 @@
 #include "tsdb/head/stage_io.h"
 
 #include "base/mem.h"
-#include "io/thread.h"
+#include "io/os/thread.h"
 
 #define BATCH           8192
 #define PHASES          8 /* in which shelves get full; divides BATCH */

@@ -9,7 +9,7 @@
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
-#include "block/chunkenc/chunk.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 #include <stdlib.h>
 

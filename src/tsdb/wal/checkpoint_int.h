@@ -3,7 +3,7 @@
 #ifndef TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 #define TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 
-#include "tsdb/wal/log_int.h"
+#include "tsdb/wal/wal_int.h"
 
 /* The newest checkpoint of a log's directory. *found false: there is none. ERR_CORRUPT: a checkpoint that is no directory. */
 MUST_CHECK bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number,

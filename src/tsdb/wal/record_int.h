@@ -3,9 +3,9 @@
 #define TOCSIN_TSDB_WAL_RECORD_INT_H
 
 #include "base/arena.h"
-#include "block/bytes.h"
-#include "block/tombstones.h"
-#include "storage/storage.h"
+#include "model/storage/storage.h"
+#include "tsdb/block/bytes.h"
+#include "tsdb/block/tombstones.h"
 #include "tsdb/wal/times_int.h"
 
 enum record_type {

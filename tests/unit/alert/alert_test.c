@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "alert/family_int.h"
+#include "alert/schema_int.h"
 #include "base/mem.h"
 #include "base/rng.h"
 

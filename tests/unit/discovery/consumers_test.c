@@ -1,9 +1,9 @@
 /* Several consumers and what they share. Providers are known by the order in which they came. */
 #include "lib/scenario.h"
 
-#include "discovery/draft.h"
+#include "base/yaml/doc.h"
+#include "discovery/group_builder.h"
 #include "discovery/manager_int.h"
-#include "yaml/doc.h"
 
 #define LIST_MAX 32
 

@@ -1,6 +1,6 @@
 #include "discovery/discovery_config.h"
 
-#include "yaml/doc.h"
+#include "base/yaml/doc.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

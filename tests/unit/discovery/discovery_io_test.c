@@ -1,8 +1,8 @@
 /* The engine on a loop: what is told, to whom, and when. */
+#include "base/yaml/doc.h"
 #include "discovery/discovery.h"
-#include "io/loop.h"
+#include "io/os/loop.h"
 #include "lib/memfs.h"
-#include "yaml/doc.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

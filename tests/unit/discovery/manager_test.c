@@ -1,8 +1,8 @@
 /* Who is told what, and when: without a loop, the mechanisms moved by hand. */
-#include "discovery/draft.h"
+#include "base/yaml/doc.h"
+#include "discovery/group_builder.h"
 #include "discovery/manager_int.h"
 #include "lib/memfs.h"
-#include "yaml/doc.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

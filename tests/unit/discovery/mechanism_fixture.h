@@ -2,9 +2,9 @@
 #ifndef TOCSIN_TESTS_UNIT_DISCOVERY_MECHANISM_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_DISCOVERY_MECHANISM_FIXTURE_H
 
+#include "base/yaml/doc.h"
 #include "discovery/mechanism.h"
 #include "lib/memfs.h"
-#include "yaml/doc.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -3,14 +3,14 @@
  * In labels "~" stands for "__meta_KIND_". */
 #include "lib/scenario.h"
 
+#include "base/url/ip.h"
+#include "base/yaml/doc.h"
 #include "discovery/discovery_config_int.h"
 #include "discovery/dns_message.h"
-#include "discovery/js.h"
+#include "discovery/json.h"
 #include "discovery/mechanism.h"
-#include "http/ip.h"
 #include "lib/memfs.h"
 #include "model/duration.h"
-#include "yaml/doc.h"
 
 #include <stdlib.h>
 
@@ -656,11 +656,16 @@ int main(void)
         { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/discovery/kinds/checks.scn",     "tests/unit/discovery/kinds/plain.scn",
-        "tests/unit/discovery/kinds/registries.scn", "tests/unit/discovery/kinds/docker.scn",
-        "tests/unit/discovery/kinds/aws.scn",        "tests/unit/discovery/kinds/signed_in.scn",
-        "tests/unit/discovery/kinds/clouds.scn",     "tests/unit/discovery/kubernetes/watches.scn",
-        "tests/unit/discovery/kubernetes/roles.scn", NULL,
+        "tests/unit/discovery/providers/checks.scn",
+        "tests/unit/discovery/providers/plain.scn",
+        "tests/unit/discovery/providers/registries.scn",
+        "tests/unit/discovery/providers/docker.scn",
+        "tests/unit/discovery/providers/aws.scn",
+        "tests/unit/discovery/providers/authenticated.scn",
+        "tests/unit/discovery/providers/clouds.scn",
+        "tests/unit/discovery/kubernetes/watches.scn",
+        "tests/unit/discovery/kubernetes/roles.scn",
+        NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

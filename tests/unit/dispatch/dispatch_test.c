@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "dispatch/dispatch_int.h"
-#include "lib/alert_world.h"
+#include "lib/alert_fixture.h"
 #include "lib/alloc_count.h"
 #include "lib/metrics_seen.h"
 #include "lib/silence_match.h"

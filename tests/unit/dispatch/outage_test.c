@@ -4,11 +4,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "lib/alert_world.h"
+#include "lib/alert_fixture.h"
 
 #include <stdio.h>
 
-/* What notify/outage.c promises, seen through the dispatcher: many groups of one receiver that fails. */
+/* What dispatch/notify/circuit_breaker.c promises, seen through the dispatcher: many groups of one receiver that fails. */
 #define HOUR_MS 3600000
 #define GROUPS  500
 static const char config[] =

@@ -1,7 +1,7 @@
 /* A mesh's configuration, its start, and the list of its effects. */
 #include "unit/gossip/one_node.h"
 
-#include "crypto/aead.h"
+#include "base/crypto/aead.h"
 
 static struct one o;
 

@@ -2,8 +2,8 @@
  * node says, to anyone, is looked at: nothing of it may be of that kind. */
 #include "unit/gossip/one_node.h"
 
-#include "wire/crc.h"
-#include "wire/lzw.h"
+#include "base/wire/crc.h"
+#include "base/wire/lzw.h"
 
 static struct one o;
 

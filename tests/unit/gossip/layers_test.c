@@ -1,8 +1,8 @@
 /* What is around the messages: streams as they arrive, frames of the TLS transport, keys, and the parts of a state. */
 #include "unit/gossip/one_node.h"
 
-#include "crypto/aead.h"
-#include "wire/lzw.h"
+#include "base/crypto/aead.h"
+#include "base/wire/lzw.h"
 
 #include "gossip/tls_frame_int.h"
 

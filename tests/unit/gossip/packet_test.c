@@ -1,8 +1,8 @@
 #include "unit/gossip/one_node.h"
 
-#include "crypto/aead.h"
-#include "wire/crc.h"
-#include "wire/lzw.h"
+#include "base/crypto/aead.h"
+#include "base/wire/crc.h"
+#include "base/wire/lzw.h"
 
 static struct packet_scratch scratch;
 static const struct seal plain_seal = { .label = { "", 0 } };

@@ -5,11 +5,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/json/reader.h"
+#include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/rng.h"
 #include "model/labels.h"
-#include "json/reader.h"
-#include "json/writer.h"
 
 #define L(name, value) { STR_INIT(name), STR_INIT(value) }
 

@@ -5,11 +5,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/regex/effort.h"
 #include "model/matcher.h"
 #include "model/matcher_effort.h"
 #include "model/matcher_json.h"
 #include "model/matcher_message.h"
-#include "regex/effort.h"
 
 static struct arena arena;
 

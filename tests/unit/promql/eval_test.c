@@ -5,11 +5,11 @@
 #include <stdint.h>
 
 #include "base/rng.h"
+#include "model/storage/memory.h"
 #include "promql/eval_int.h"
 #include "promql/promql.h"
 #include "promql/scan_int.h"
 #include "promql/testscript.h"
-#include "storage/memory.h"
 
 #include <math.h>
 #include <pthread.h>

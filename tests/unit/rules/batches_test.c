@@ -5,8 +5,8 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "model/storage/memory.h"
 #include "rules/rules.h"
-#include "storage/memory.h"
 
 struct order {
     struct buf

@@ -1,7 +1,7 @@
 /* What a group's evaluation writes, tells, reports and counts. Times are since 1970. */
 #include "lib/scenario.h"
 
-#include "lib/given_rules.h"
+#include "lib/rules_fixture.h"
 #include "lib/spy_store.h"
 #include "rules/rule_file.h"
 

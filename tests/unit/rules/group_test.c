@@ -6,8 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "model/storage/memory.h"
 #include "rules/rules_int.h"
-#include "storage/memory.h"
 
 static struct rule_group *group_of(const struct rule_group_spec *spec)
 {

@@ -4,12 +4,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/crypto/hash.h"
 #include "base/mem.h"
-#include "crypto/hash.h"
 #include "lib/metrics_seen.h"
 #include "model/sample.h"
+#include "model/storage/memory.h"
 #include "rules/manager.h"
-#include "storage/memory.h"
 
 #define SECOND RULE_NS_PER_SECOND
 #define START  (1000000 * SECOND)

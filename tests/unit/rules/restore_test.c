@@ -1,6 +1,6 @@
 /* Alerts of a ruler after a restart: its own store has what was active, and others, who are asked, have what the rules look at. */
+#include "model/storage/memory.h"
 #include "rules/rules.h"
-#include "storage/memory.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,11 +1,11 @@
 /* A job as it is configured: its targets, and what their pages become. A target is scraped at 1000, 2000, .. ms. */
 #include "lib/scenario.h"
 
-#include "lib/given_config.h"
+#include "lib/config_fixture.h"
 #include "lib/pb_text.h"
 #include "lib/spy_store.h"
-#include "scrape/content_int.h"
-#include "scrape/intake_int.h"
+#include "scrape/append_int.h"
+#include "scrape/content_type_int.h"
 #include "scrape/series_int.h"
 
 static struct {

@@ -1,7 +1,7 @@
 /* What holds for a job once it has inherited, and what is refused. */
 #include "scrape/scrape_config.h"
 
-#include "config/config.h"
+#include "server/config/config.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -4,10 +4,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/wire/pb.h"
+#include "base/wire/pb_time.h"
 #include "lib/silence_match.h"
 #include "silence/silence.h"
-#include "wire/pb.h"
-#include "wire/pb_time.h"
 
 #include <stdio.h>
 #include <time.h>

@@ -1,5 +1,5 @@
 /* tsdb/head: what goes in, how it is cut into chunks, and what a reader sees of it. */
-#include "lib/tsdb_world.h"
+#include "lib/tsdb_fixture.h"
 
 #include <stddef.h>
 

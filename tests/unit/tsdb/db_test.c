@@ -6,11 +6,11 @@
 #include <stdint.h>
 
 #include "base/mem.h"
-#include "block/file.h"
-#include "block/meta.h"
 #include "lib/alloc_count.h"
 #include "lib/memfs.h"
-#include "lib/tsdb_world.h"
+#include "lib/tsdb_fixture.h"
+#include "tsdb/block/file.h"
+#include "tsdb/block/meta.h"
 #include "tsdb/db_int.h"
 #include "tsdb/tools.h"
 

@@ -1,5 +1,5 @@
 /* tsdb: each call of the disk fails once. It is told, and nothing is lost. */
-#include "lib/tsdb_world.h"
+#include "lib/tsdb_fixture.h"
 
 #include <stddef.h>
 

@@ -9,8 +9,8 @@
 #include "base/mem.h"
 #include "lib/memfs.h"
 #include "tsdb/db_int.h"
-#include "tsdb/wal/log_int.h"
 #include "tsdb/wal/record_int.h"
+#include "tsdb/wal/wal_int.h"
 
 #include <fcntl.h>
 #include <pthread.h>

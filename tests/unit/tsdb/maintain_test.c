@@ -1,5 +1,5 @@
 /* tsdb: from the head to blocks, and what leaves the head then. */
-#include "lib/tsdb_world.h"
+#include "lib/tsdb_fixture.h"
 
 #include <stddef.h>
 
@@ -7,7 +7,7 @@ int main(void)
 {
     static const char *const paths[] = {
         "tests/unit/tsdb/maintain.scn",
-        "tests/unit/tsdb/collect.scn",
+        "tests/unit/tsdb/gc.scn",
         NULL,
     };
     return tsdb_world_main(paths);

@@ -9,10 +9,10 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/wire/crc.h"
 #include "lib/memfs.h"
 #include "tsdb/head/mapper_int.h"
 #include "unit/tsdb/hex.h"
-#include "wire/crc.h"
 
 #define HEADER "0130bc91 01 000000 "
 #define PLACE  "0000000000000007 000000000000000a 0000000000000014 "

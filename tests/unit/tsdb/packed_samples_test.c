@@ -6,8 +6,8 @@
 #include <stdint.h>
 
 #include "base/rng.h"
+#include "base/wire/snappy.h"
 #include "tsdb/wal/packed_samples_int.h"
-#include "wire/snappy.h"
 
 static struct record_sample samples[PACKED_SAMPLES_MAX];
 

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "tsdb/head/pieces_int.h"
+#include "tsdb/head/chunk_buffer_int.h"
 
 #define SLAB_BYTES (64u << 10)
 

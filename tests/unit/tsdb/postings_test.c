@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/rng.h"
-#include "block/index/postings.h"
+#include "tsdb/block/index/postings.h"
 #include "tsdb/head/memindex_int.h"
 
 #include <stdio.h>

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "lib/memfs.h"
-#include "lib/tsdb_world.h"
+#include "lib/tsdb_fixture.h"
 #include "tsdb/tsdb.h"
 
 #define NOW INT64_C(1700006400000)

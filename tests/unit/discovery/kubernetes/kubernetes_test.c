@@ -1,6 +1,6 @@
 /* Lists and watches as the API server answers them; what becomes of labels is the conformance runner's. */
 #include "base/log.h"
-#include "discovery/kinds/rows.h"
+#include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
 #include <string.h>

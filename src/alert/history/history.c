@@ -1,0 +1,505 @@
+/* An event is its fields as varints and texts, and behind them its length, so that blocks are read backwards.
+ *
+ * B1  A block that is not the newest never changes; of the newest only bytes behind `used` do, and a view remembers how many there
+ *     were when it was taken.
+ * B2  The sum of the blocks stays within the limit: the oldest goes when a new one is begun.
+ * B3  Events stand in the order of their times, but for LATE_MS: what is heard later than that is put where it belongs.
+ * B4  Changes and due groups live on a credit that the other events earn, so that they cannot push those out. */
+#include "alert/history/history.h"
+
+#include "base/bytes.h"
+#include "base/crypto/hash.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "base/wire/varint.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#define BLOCK_BYTES  ((size_t)128 << 10)
+#define EVENT_MAX    ((size_t)64 << 10)
+#define LATE_MS      30000
+#define LOOKED_MAX   20000 /* events at once: some milliseconds */
+#define TOLD_MAX     ((size_t)256 << 10)
+#define HEARD_MAX    4096 /* as many as one answer has */
+#define ITEM_BYTES   9    /* of a list: a fingerprint, and whether it is resolved */
+#define CREDIT_MAX   BLOCK_BYTES
+#define VERSIONS_MAX 5 /* of an alert's annotations, the first included */
+
+/* What is known of an alert that is not resolved. Never all zero. */
+union life {
+    struct {
+        uint8_t last; /* the kind of its last event + 1 */
+        uint8_t versions;
+        uint32_t annotations; /* their hash */
+    };
+    void *word;
+};
+_Static_assert(sizeof(union life) == sizeof(void *), "it is the value of a map");
+
+struct block {
+    atomic_uint refs;
+    size_t used;
+    wall_ms newest; /* this and the next are the owner's */
+    size_t events;
+    uint8_t bytes[BLOCK_BYTES];
+};
+struct history {
+    struct block **blocks; /* oldest first */
+    size_t count, capacity, blocks_max;
+    struct buf news, scratch;
+    wall_ms newest;
+    size_t credit;             /* bytes (B4) */
+    struct map64 firing;       /* union life, by fingerprint */
+    uint64_t heard[HEARD_MAX]; /* hashes of what other replicas said last, a ring */
+    size_t heard_next;
+};
+struct history_view {
+    struct block **blocks;
+    size_t count;
+    size_t at; /* bytes left of blocks[count - 1] */
+};
+
+static void block_release(struct block *b)
+{
+    unsigned before = atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before == 1)
+        mem_free(b);
+}
+
+struct history *history_new(size_t bytes_max)
+{
+    struct history *h = MEM_NEW(struct history);
+    h->blocks_max = (bytes_max ? bytes_max : HISTORY_BYTES_MAX) / BLOCK_BYTES + 1;
+    h->credit = CREDIT_MAX;
+    return h;
+}
+
+void history_free(struct history *h)
+{
+    if (!h)
+        return;
+    for (size_t i = 0; i < h->count; i++)
+        block_release(h->blocks[i]);
+    mem_free(h->blocks);
+    map64_deinit(&h->firing);
+    buf_deinit(&h->news);
+    buf_deinit(&h->scratch);
+    mem_free(h);
+}
+
+/* ---- the alerts of a notification ---- */
+
+void history_list_add(struct buf *list, fingerprint fp, bool resolved)
+{
+    buf_be64(list, fp);
+    buf_byte(list, (char)resolved);
+}
+
+size_t history_list_count(const struct history_event *e)
+{
+    return e->list.n / ITEM_BYTES;
+}
+
+enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp)
+{
+    ASSERT(i < history_list_count(e));
+    const char *item = e->list.p + i * ITEM_BYTES;
+    bool resolved = item[ITEM_BYTES - 1] != 0;
+    *fp = get_be64(item);
+    if (i >= e->count - e->cut)
+        return resolved ? HISTORY_PART_NONE : HISTORY_PART_CUT;
+    return resolved ? HISTORY_PART_RESOLVED : HISTORY_PART_FIRING;
+}
+
+bool history_list_is_complete(const struct history_event *e)
+{
+    return history_list_count(e) >= e->count - e->cut;
+}
+
+enum history_part history_part_of(const struct history_event *e, fingerprint fp)
+{
+    for (size_t i = 0; i < history_list_count(e); i++) {
+        fingerprint listed;
+        enum history_part part = history_list_at(e, i, &listed);
+        if (listed == fp)
+            return part;
+    }
+    return history_list_is_complete(e) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
+}
+
+/* ---- writing ---- */
+
+static void put_text(struct buf *b, struct str s)
+{
+    s = str_sub(s, 0, b->n < EVENT_MAX ? EVENT_MAX - b->n : 0);
+    uvarint_write(b, s.n);
+    buf_str(b, s);
+}
+
+static void encode(struct buf *b, const struct history_event *e)
+{
+    ASSERT(e->kind < HISTORY_KINDS); /* or decode() would refuse it */
+    uvarint_write(b, (uint64_t)e->kind);
+    varint_write(b, e->at);
+    uvarint_write(b, e->count);
+    uvarint_write(b, (uint64_t)(e->seconds > 0 ? e->seconds * 1000 : 0));
+    put_text(b, e->group);
+    put_text(b, e->receiver);
+    put_text(b, e->text);
+    uvarint_write(b, e->labels.n);
+    for (size_t i = 0; i < e->labels.n; i++) {
+        put_text(b, e->labels.v[i].name);
+        put_text(b, e->labels.v[i].value);
+    }
+    if (e->node.n || e->list.n)
+        put_text(b, e->node);
+    if (e->list.n) {
+        uvarint_write(b, e->resolved);
+        uvarint_write(b, e->cut);
+        put_text(b, e->list);
+    }
+}
+
+static void drop_oldest(struct history *h)
+{
+    ASSERT(h->count > 0);
+    block_release(h->blocks[0]);
+    memmove(h->blocks, h->blocks + 1, --h->count * sizeof *h->blocks);
+}
+
+void history_forget(struct history *h, wall_ms before)
+{
+    while (h->count && h->blocks[0]->newest < before)
+        drop_oldest(h);
+}
+
+static struct block *room_for(struct history *h, size_t n)
+{
+    struct block *last = h->count ? h->blocks[h->count - 1] : NULL;
+    if (last && last->used + n <= BLOCK_BYTES)
+        return last;
+    if (h->count == h->blocks_max)
+        drop_oldest(h);
+    ASSERT(h->count < h->blocks_max); /* B2 */
+    MEM_RESERVE(h->blocks, h->capacity, h->count + 1);
+    last = h->blocks[h->count++] = MEM_NEW(struct block);
+    atomic_init(&last->refs, 1);
+    return last;
+}
+
+static void append(struct history *h, wall_ms at, struct str event)
+{
+    struct block *b = room_for(h, event.n + 4);
+    ASSERT(b == h->blocks[h->count - 1] && b->used + event.n + 4 <= BLOCK_BYTES); /* B1 */
+    memcpy(b->bytes + b->used, event.p, event.n);
+    put_be32(b->bytes + b->used + event.n, u32_from_size(event.n));
+    b->used += event.n + 4;
+    b->newest = at > b->newest ? at : b->newest;
+    b->events++;
+    h->newest = at > h->newest ? at : h->newest;
+}
+
+/* B4. Changes leave half of the credit to the groups. */
+static bool may_afford(struct history *h, enum history_kind kind, size_t bytes)
+{
+    ASSERT(h->credit <= CREDIT_MAX); /* B4 */
+    if (kind != HISTORY_CHANGED && kind != HISTORY_DUE)
+        h->credit = h->credit + bytes / 3 < CREDIT_MAX ? h->credit + bytes / 3 : CREDIT_MAX;
+    else if (h->credit >= bytes + (kind == HISTORY_CHANGED ? CREDIT_MAX / 2 : 0))
+        h->credit -= bytes;
+    else
+        return false;
+    return true;
+}
+
+void history_add(struct history *h, const struct history_event *e)
+{
+    buf_reset(&h->scratch);
+    encode(&h->scratch, e);
+    if (h->scratch.n + 4 > BLOCK_BYTES ||
+        !may_afford(h, e->kind, h->scratch.n + 4)) /* too long: labels that are mostly names */
+        return;
+    append(h, e->at, buf_view(&h->scratch));
+    uvarint_write(&h->news, h->scratch.n);
+    buf_str(&h->news, buf_view(&h->scratch));
+}
+
+enum history_kind history_last_of(const struct history *h, fingerprint fp)
+{
+    union life life = { .word = map64_get(&h->firing, fp) };
+    return life.last ? (enum history_kind)(life.last - 1) : HISTORY_RESOLVED;
+}
+
+static void set_last(struct history *h, fingerprint fp, enum history_kind kind)
+{
+    ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
+    union life life = { .word = map64_get(&h->firing, fp) };
+    life.last = (uint8_t)(kind + 1);
+    if (kind == HISTORY_RESOLVED)
+        map64_remove(&h->firing, fp);
+    else
+        map64_put(&h->firing, fp, life.word);
+}
+
+void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e)
+{
+    enum history_kind last = history_last_of(h, fp);
+    if (last == e->kind || (last == HISTORY_MUTED && e->kind == HISTORY_FIRING))
+        return;
+    set_last(h, fp, e->kind);
+    history_add(h, e);
+}
+
+bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash)
+{
+    union life life = { .word = map64_get(&h->firing, fp) };
+    ASSERT(life.versions <= VERSIONS_MAX);
+    if (!life.last || life.versions == VERSIONS_MAX ||
+        (life.versions && life.annotations == (uint32_t)hash))
+        return false;
+    life.versions++;
+    life.annotations = (uint32_t)hash;
+    map64_put(&h->firing, fp, life.word);
+    return life.versions > 1;
+}
+
+bool history_has_news(const struct history *h)
+{
+    return h->news.n > 0;
+}
+
+void history_take(struct history *h, struct buf *out)
+{
+    buf_str(out, buf_view(&h->news));
+    buf_reset(&h->news);
+}
+
+/* ---- reading ---- */
+
+static bool decode(struct str s, struct arena *a, struct history_event *e)
+{
+    uint64_t kind, ms, labels;
+    *e = (struct history_event){ 0 };
+    if (!uvarint_take(&s, &kind) || kind >= HISTORY_KINDS || !varint_take(&s, &e->at) ||
+        !uvarint_take(&s, &e->count) || !uvarint_take(&s, &ms) ||
+        !uvarint_take_str(&s, &e->group) || !uvarint_take_str(&s, &e->receiver) ||
+        !uvarint_take_str(&s, &e->text) || !uvarint_take(&s, &labels) || labels > s.n)
+        return false;
+    struct label *v = arena_alloc_array(a, (size_t)labels, sizeof *v);
+    for (uint64_t i = 0; i < labels; i++)
+        if (!uvarint_take_str(&s, &v[i].name) || !uvarint_take_str(&s, &v[i].value))
+            return false;
+    e->kind = (enum history_kind)kind;
+    e->seconds = (double)ms / 1000;
+    e->labels = (struct labels){ v, (size_t)labels };
+    if (s.n && !uvarint_take_str(&s, &e->node))
+        return false;
+    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->cut) &&
+                 uvarint_take_str(&s, &e->list)))
+        return false;
+    return s.n == 0 && e->cut <= e->count;
+}
+
+struct entry {
+    wall_ms at;
+    const uint8_t *bytes;
+    uint32_t n, order;
+};
+
+static int by_time(const void *a, const void *b)
+{
+    const struct entry *x = a, *y = b;
+    return x->at != y->at ? (x->at < y->at ? -1 : 1) : x->order < y->order ? -1 : 1;
+}
+
+/* Those of a block, the last first; returns how many. */
+static size_t list_entries(const struct block *b, struct entry *out, uint32_t order)
+{
+    size_t n = 0;
+    for (size_t at = b->used; at; n++) {
+        uint32_t size = get_be32(b->bytes + at - 4);
+        ASSERT(n < b->events && size + 4 <= at);
+        at -= size + 4;
+        struct str s = str_of((const char *)b->bytes + at, size);
+        uint64_t kind;
+        out[n] = (struct entry){ .bytes = b->bytes + at, .n = size, .order = order - (uint32_t)n };
+        bool ok = uvarint_take(&s, &kind) && varint_take(&s, &out[n].at);
+        ASSERT(ok);
+    }
+    return n;
+}
+
+/* B3, from a time on: blocks are made anew, since views may have the old ones (B1). */
+static void put_in_order(struct history *h, wall_ms from)
+{
+    size_t first = h->count, events = 0, n = 0;
+    while (first && h->blocks[first - 1]->newest >= from)
+        events += h->blocks[--first]->events;
+    size_t old_count = h->count - first;
+    struct block **old = mem_alloc_array(old_count, sizeof(struct block *));
+    struct entry *v = mem_alloc_array(events, sizeof *v);
+    for (size_t i = old_count; i-- > 0;) {
+        old[i] = h->blocks[first + i];
+        n += list_entries(old[i], v + n, UINT32_MAX - (uint32_t)n);
+    }
+    ASSERT(n == events);
+    qsort(v, n, sizeof *v, by_time);
+    h->count = first;
+    for (size_t i = 0; i < n; i++)
+        append(h, v[i].at, str_of((const char *)v[i].bytes, v[i].n));
+    for (size_t i = 0; i < old_count; i++)
+        block_release(old[i]);
+    mem_free(old);
+    mem_free(v);
+}
+
+size_t history_restore(struct history *h, struct str bytes)
+{
+    size_t all = bytes.n, good = 0;
+    wall_ms late = INT64_MAX;
+    struct arena a;
+    struct history_event e;
+    struct str one;
+    arena_init(&a, ARENA_NO_LIMIT);
+    while (uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
+        late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
+        append(h, e.at, one);
+        if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
+            fingerprint fp = labels_fingerprint(e.labels);
+            set_last(h, fp, e.kind);
+            history_note_annotations(h, fp,
+                                     0); /* they are not known: whichever come next are a change */
+        }
+        good = all - bytes.n;
+        arena_reset(&a);
+    }
+    if (late != INT64_MAX)
+        put_in_order(h, late);
+    arena_deinit(&a);
+    return good;
+}
+
+void history_write(struct buf *out, const struct history_event *e)
+{
+    struct buf one = { 0 };
+    encode(&one, e);
+    uvarint_write(out, one.n);
+    buf_str(out, buf_view(&one));
+    buf_deinit(&one);
+}
+
+/* What a replica did comes when it happens, and with the answer to each question that was asked meanwhile. */
+static bool is_news(struct history *h, struct str event)
+{
+    uint64_t hash = hash_xxh64(event);
+    for (size_t i = 0; i < HEARD_MAX; i++)
+        if (h->heard[i] == hash)
+            return false;
+    h->heard[h->heard_next++ % HEARD_MAX] = hash;
+    return true;
+}
+
+void history_hear(struct history *h, wall_ms now, struct str bytes)
+{
+    struct arena a;
+    struct history_event e;
+    struct str one;
+    wall_ms late = INT64_MAX, last = 0;
+    arena_init(&a, ARENA_NO_LIMIT);
+    while (uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
+        e.at = e.at < now ? e.at : now;
+        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_OVER && e.node.n && e.at > 0 &&
+            is_news(h, one)) {
+            bool disorder = e.at < last || e.at < h->newest - LATE_MS;
+            late = disorder && e.at < late ? e.at : late;
+            last = e.at;
+            history_add(h, &e);
+        }
+        arena_reset(&a);
+    }
+    if (late != INT64_MAX)
+        put_in_order(h, late);
+    arena_deinit(&a);
+}
+
+void history_known(struct history *h, const struct str *names, size_t n, wall_ms *since)
+{
+    struct history_view *v = history_view(h);
+    struct history_event e = { 0 };
+    struct arena a;
+    size_t open = n, looked = 0;
+    bool more = true;
+    arena_init(&a, ARENA_NO_LIMIT);
+    memset(since, 0, n * sizeof *since);
+    for (; open && looked < LOOKED_MAX && (more = history_view_next(v, &a, &e));
+         looked++, arena_reset(&a))
+        for (size_t i = 0; i < n && e.node.n; i++)
+            if (!since[i] && str_eq(names[i], e.node)) {
+                since[i] = e.at;
+                open--;
+            }
+    for (size_t i = 0; i < n && more; i++) /* what came before this one is known, whoever did it */
+        since[i] = since[i] ? since[i] : e.at;
+    history_view_free(v);
+    arena_deinit(&a);
+}
+
+void history_tell(struct history *h, struct str self, wall_ms since, struct buf *out)
+{
+    struct history_view *v = history_view(h);
+    struct history_event e;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < LOOKED_MAX && out->n < TOLD_MAX && history_view_next(v, &a, &e) &&
+                       e.at + LATE_MS >= since;
+         i++) {
+        if (e.at > since && str_eq(e.node, self))
+            history_write(out, &e);
+        arena_reset(&a);
+    }
+    history_view_free(v);
+    arena_deinit(&a);
+}
+
+struct history_view *history_view(struct history *h)
+{
+    struct history_view *v = MEM_NEW(struct history_view);
+    v->blocks = mem_alloc_array(h->count, sizeof *v->blocks);
+    v->count = h->count;
+    for (size_t i = 0; i < h->count; i++) {
+        v->blocks[i] = h->blocks[i];
+        atomic_fetch_add_explicit(&v->blocks[i]->refs, 1, memory_order_relaxed);
+    }
+    v->at = h->count ? h->blocks[h->count - 1]->used : 0;
+    ASSERT((v->at > 0) == (v->count > 0)); /* no block is empty */
+    return v;
+}
+
+void history_view_free(struct history_view *v)
+{
+    if (!v)
+        return;
+    for (size_t i = 0; i < v->count; i++)
+        block_release(v->blocks[i]);
+    mem_free(v->blocks);
+    mem_free(v);
+}
+
+bool history_view_next(struct history_view *v, struct arena *a, struct history_event *e)
+{
+    while (v->count && v->at == 0) {
+        block_release(v->blocks[--v->count]);
+        v->at = v->count ? v->blocks[v->count - 1]->used : 0;
+    }
+    if (v->count == 0)
+        return false;
+    const uint8_t *bytes = v->blocks[v->count - 1]->bytes;
+    size_t n = get_be32(bytes + v->at - 4);
+    ASSERT(n + 4 <= v->at);
+    v->at -= n + 4;
+    bool ok = decode(str_of((const char *)bytes + v->at, n), a, e);
+    ASSERT(ok); /* only what decode() has read, or encode() written, is in a block */
+    return true;
+}

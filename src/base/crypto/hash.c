@@ -1,0 +1,134 @@
+/* Digests by GnuTLS's crypto half (which uses the CPU's instructions), XXH64 by libxxhash. A digest of bytes in memory
+ * cannot fail but by running out of memory or by a policy that forbids the algorithm; both end the process. */
+#include "base/crypto/hash.h"
+
+#include <gnutls/crypto.h>
+#include <gnutls/gnutls.h>
+#define XXH_INLINE_ALL /* the layout of a stream's state is known only to who has libxxhash's code compiled in */
+#include <xxhash.h>
+
+static const void *bytes_of(struct str s)
+{
+    return s.n ? s.p : "";
+}
+
+static void digest(gnutls_digest_algorithm_t algorithm, struct str in, uint8_t *out)
+{
+    int rc = gnutls_hash_fast(algorithm, bytes_of(in), in.n, out);
+    ASSERT(rc == 0);
+}
+
+/* FIPS mode forbids MD5 and SHA-1 unless the thread says that it knows; here they are formats, not protection. */
+static void digest_lax(gnutls_digest_algorithm_t algorithm, struct str in, uint8_t *out)
+{
+    GNUTLS_FIPS140_SET_LAX_MODE();
+    digest(algorithm, in, out);
+    GNUTLS_FIPS140_SET_STRICT_MODE();
+}
+
+void hash_md5(struct str in, uint8_t out[MD5_BYTES])
+{
+    digest_lax(GNUTLS_DIG_MD5, in, out);
+}
+
+void hash_sha1(struct str in, uint8_t out[SHA1_BYTES])
+{
+    digest_lax(GNUTLS_DIG_SHA1, in, out);
+}
+
+void hash_sha256(struct str in, uint8_t out[SHA256_BYTES])
+{
+    digest(GNUTLS_DIG_SHA256, in, out);
+}
+
+static struct hash_stream *start(gnutls_digest_algorithm_t algorithm)
+{
+    gnutls_hash_hd_t h;
+    int rc = gnutls_hash_init(&h, algorithm);
+    ASSERT(rc == 0);
+    return (struct hash_stream *)h;
+}
+
+struct hash_stream *hash_md5_start(void)
+{
+    GNUTLS_FIPS140_SET_LAX_MODE();
+    struct hash_stream *h = start(GNUTLS_DIG_MD5);
+    GNUTLS_FIPS140_SET_STRICT_MODE();
+    return h;
+}
+
+struct hash_stream *hash_sha256_start(void)
+{
+    return start(GNUTLS_DIG_SHA256);
+}
+
+void hash_add(struct hash_stream *h, struct str in)
+{
+    int rc = gnutls_hash((gnutls_hash_hd_t)h, bytes_of(in), in.n);
+    ASSERT(rc == 0);
+}
+
+void hash_end(struct hash_stream *h, uint8_t *out)
+{
+    gnutls_hash_deinit((gnutls_hash_hd_t)h, out);
+}
+
+static void hmac(gnutls_mac_algorithm_t algorithm, struct str key, struct str in, uint8_t *out)
+{
+    int rc = gnutls_hmac_fast(algorithm, bytes_of(key), key.n, bytes_of(in), in.n, out);
+    ASSERT(rc == 0);
+}
+
+void hmac_md5(struct str key, struct str in, uint8_t out[MD5_BYTES])
+{
+    GNUTLS_FIPS140_SET_LAX_MODE();
+    hmac(GNUTLS_MAC_MD5, key, in, out);
+    GNUTLS_FIPS140_SET_STRICT_MODE();
+}
+
+void hmac_sha256(struct str key, struct str in, uint8_t out[SHA256_BYTES])
+{
+    hmac(GNUTLS_MAC_SHA256, key, in, out);
+}
+
+void hash_sha256_hex(struct str in, struct buf *out)
+{
+    static const char hex[] = "0123456789abcdef";
+    uint8_t raw[SHA256_BYTES];
+    hash_sha256(in, raw);
+    for (size_t i = 0; i < sizeof raw; i++) {
+        buf_byte(out, hex[raw[i] >> 4]);
+        buf_byte(out, hex[raw[i] & 15]);
+    }
+}
+
+uint64_t hash_xxh64(struct str in)
+{
+    return XXH64(bytes_of(in), in.n, 0);
+}
+
+_Static_assert(sizeof(XXH64_state_t) <= sizeof(struct xxh64_stream),
+               "the caller's storage is large enough");
+
+void xxh64_start(struct xxh64_stream *x)
+{
+    XXH64_reset((void *)x->state, 0);
+}
+
+void xxh64_add(struct xxh64_stream *x, struct str in)
+{
+    XXH64_update((void *)x->state, bytes_of(in), in.n);
+}
+
+uint64_t xxh64_value(const struct xxh64_stream *x)
+{
+    return XXH64_digest((const void *)x->state);
+}
+
+/* The 64-bit FNV-1a hash by Glenn Fowler, Landon Curt Noll and Kiem-Phong Vo. */
+uint64_t fnv1a64_add(uint64_t h, struct str in)
+{
+    for (size_t i = 0; i < in.n; i++)
+        h = fnv1a64_add_byte(h, (uint8_t)in.p[i]);
+    return h;
+}

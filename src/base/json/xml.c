@@ -1,0 +1,127 @@
+#include "base/json/xml.h"
+
+#include "base/buf.h"
+
+#include <expat.h>
+
+struct open { /* an element whose end has not come */
+    struct xml_node *node;
+    const struct xml_node **next; /* where its next child goes */
+    size_t inner;                 /* where its content begins */
+    struct buf text;
+};
+struct reader {
+    XML_Parser parser;
+    struct arena *arena;
+    struct str source;
+    struct open open[XML_DEPTH_MAX];
+    size_t depth;
+    const struct xml_node *top;
+    bool too_deep;
+};
+
+static struct str local_name(const char *name)
+{
+    struct str s = str_c(name);
+    size_t colon = str_rfind_byte(s, ':');
+    return colon == STR_NPOS ? s : str_from(s, colon + 1);
+}
+
+static void XMLCALL on_start(void *arg, const char *name, const char **attributes)
+{
+    struct reader *r = arg;
+    if (r->depth == XML_DEPTH_MAX) {
+        r->too_deep = true;
+        XML_StopParser(r->parser, XML_FALSE);
+        return;
+    }
+    struct xml_node *n = ARENA_NEW(r->arena, struct xml_node);
+    n->name = arena_str(r->arena, local_name(name));
+    for (size_t i = 0; attributes[i]; i += 2)
+        if (str_eq(str_c(attributes[i]), STR("enabled")))
+            n->enabled = arena_str(r->arena, str_c(attributes[i + 1]));
+    if (r->depth) {
+        struct open *parent = &r->open[r->depth - 1];
+        *parent->next = n;
+        parent->next = &n->next;
+    } else {
+        r->top = n;
+    }
+    size_t end =
+        (size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
+    r->open[r->depth++] = (struct open){ .node = n, .next = &n->first, .inner = end };
+}
+
+static void XMLCALL on_end(void *arg, const char *name)
+{
+    struct reader *r = arg;
+    struct open *o = &r->open[--r->depth];
+    size_t end = (size_t)XML_GetCurrentByteIndex(r->parser);
+    (void)name;
+    o->node->text = arena_str(r->arena, buf_view(&o->text));
+    if (end > o->inner && end <= r->source.n)
+        o->node->inner = str_sub(r->source, o->inner, end - o->inner);
+    buf_deinit(&o->text);
+}
+
+static void XMLCALL on_text(void *arg, const char *text, int n)
+{
+    struct reader *r = arg;
+    if (r->depth)
+        buf_append(&r->open[r->depth - 1].text, text, (size_t)n);
+}
+
+const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *err)
+{
+    struct reader r = { .parser = XML_ParserCreate(NULL), .arena = a, .source = text };
+    ASSERT(r.parser);
+    XML_SetUserData(r.parser, &r);
+    XML_SetElementHandler(r.parser, on_start, on_end);
+    XML_SetCharacterDataHandler(r.parser, on_text);
+    bool ok =
+        text.n <= INT32_MAX && XML_Parse(r.parser, text.p, (int)text.n, XML_TRUE) == XML_STATUS_OK;
+    if (!ok)
+        err_set(err, ERR_INVALID, "XML: line %lu: %s",
+                (unsigned long)XML_GetCurrentLineNumber(r.parser),
+                r.too_deep ? "too deep" : XML_ErrorString(XML_GetErrorCode(r.parser)));
+    while (r.depth)
+        buf_deinit(&r.open[--r.depth].text);
+    XML_ParserFree(r.parser);
+    return ok ? r.top : NULL;
+}
+
+const struct xml_node *xml_child(const struct xml_node *n, const char *name)
+{
+    const struct xml_node *c = n ? n->first : NULL;
+    while (c && !str_eq(c->name, str_c(name)))
+        c = c->next;
+    return c;
+}
+
+struct str xml_text(const struct xml_node *n, const char *name)
+{
+    const struct xml_node *c = xml_child(n, name);
+    return c ? c->text : STR_EMPTY;
+}
+
+json_t *xml_to_json(const struct xml_node *n)
+{
+    if (!n->first)
+        return json_stringn(n->text.p ? n->text.p : "", n->text.n);
+    json_t *object = json_object();
+    for (const struct xml_node *c = n->first; c; c = c->next) {
+        json_t *value = xml_to_json(c), *before = json_object_getn(object, c->name.p, c->name.n);
+        if (!before) {
+            json_object_setn_new(object, c->name.p, c->name.n, value);
+            continue;
+        }
+        if (!json_is_array(before)) {
+            json_t *list = json_array();
+            json_array_append(list, before);
+            json_object_setn_new(object, c->name.p, c->name.n, list);
+            before = list;
+        }
+        json_array_append_new(before, value);
+    }
+    return object;
+}

@@ -1,0 +1,52 @@
+/* The two analyses that regex_compile() runs on the text of a pattern before RE2 sees it: the
+ * translation into RE2's dialect (syntax.c) and the search for fast paths (simple.c). They have no
+ * shared state and may be called on any thread. */
+#ifndef TOCSIN_BASE_REGEX_SYNTAX_INT_H
+#define TOCSIN_BASE_REGEX_SYNTAX_INT_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "base/str.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Appends the RE2 spelling of a pattern in Go's syntax to out, and sets *effort to the estimated
+ * compile time that the size of the program will not reflect, in the unit of effort.h.
+ *
+ * Fails with ERR_LIMIT if that estimate exceeds REGEX_EFFORT_MAX, and with ERR_INVALID for invalid
+ * UTF-8, \C, an unmatched ")" or groups nested too deeply. Other syntax errors are left for RE2 to
+ * find. The caller owns out, also after a failure. */
+MUST_CHECK bool regex_translate(struct str pattern, struct buf *out, size_t *effort,
+                                struct err *err);
+
+/* Sets err to ERR_INVALID, "error parsing regexp: <reason>: `<fragment>`". Returns false. */
+bool regex_syntax_error(struct err *err, const char *reason, struct str fragment);
+
+/* Sets err to ERR_LIMIT, "error parsing regexp: expression too large". Returns false. */
+bool regex_size_error(struct err *err);
+
+/* What can be said about an expression without running it. */
+enum simple_kind {
+    SIMPLE_NONE,  /* nothing but the prefix */
+    SIMPLE_SET,   /* exactly these literals */
+    SIMPLE_AFFIX, /* gap, literal, gap */
+};
+enum simple_gap { GAP_NONE, GAP_ANY /* .* */, GAP_SOME /* .+ */ };
+struct simple_regex {
+    enum simple_kind kind;
+    const struct str *literals; /* SIMPLE_SET: sorted, unique */
+    size_t literals_count;
+    enum simple_gap lead, tail; /* SIMPLE_AFFIX */
+    struct str middle;
+    struct str prefix; /* every match of the anchored expression starts with it */
+};
+
+#define SIMPLE_LITERALS_MAX 4096         /* of a set; a larger one is RE2's */
+#define SIMPLE_BYTES_MAX    (256 * 1024) /* of all literals together */
+
+/* Texts live in the arena. Never fails: what it does not understand is SIMPLE_NONE. */
+void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *out);
+
+#endif

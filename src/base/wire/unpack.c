@@ -1,0 +1,128 @@
+/* One loop over zlib and zstd. It bounds each step on both sides, since input can be long and say nothing, and stops one byte past the
+ * limit, whatever size a frame claims. Tested by tests/unit/base/wire/compress_test.c. */
+#include "base/wire/unpack.h"
+
+#include "base/mem.h"
+
+#include <zlib.h>
+#include <zstd.h>
+
+#define STEP_BYTES ((size_t)128 << 10) /* a block of zstd */
+
+static const struct {
+    const char *name;
+    int window_bits; /* zlib's way to name a format */
+    bool repeats;
+} packings[] = {
+    [PACKING_GZIP] = { "gzip", 15 + 16, true },
+    [PACKING_ZLIB] = { "deflate", 15, false },
+    [PACKING_ZSTD] = { "zstd", 0, true },
+};
+
+struct unpacker {
+    z_stream z; /* both are made when they are first needed */
+    ZSTD_DCtx *zstd;
+    enum packing packing;
+    struct str rest;
+    size_t written, limit_bytes;
+};
+
+/* What a library made of some input and some room. */
+struct step {
+    size_t read, written;
+    bool ended;        /* a member or frame */
+    const char *fault; /* NULL: none */
+};
+
+struct unpacker *unpacker_new(void)
+{
+    return MEM_NEW(struct unpacker);
+}
+
+void unpacker_free(struct unpacker *u)
+{
+    if (!u)
+        return;
+    if (u->z.state)
+        inflateEnd(&u->z);
+    ZSTD_freeDCtx(u->zstd);
+    mem_free(u);
+}
+
+void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, size_t limit_bytes)
+{
+    u->packing = packing;
+    u->rest = in;
+    u->written = 0;
+    u->limit_bytes = limit_bytes;
+    if (packing == PACKING_ZSTD) {
+        u->zstd = u->zstd ? u->zstd : ZSTD_createDCtx();
+        ASSERT(u->zstd);
+        ZSTD_DCtx_reset(u->zstd, ZSTD_reset_session_only);
+    } else {
+        int bits = packings[packing].window_bits,
+            rc = u->z.state ? inflateReset2(&u->z, bits) : inflateInit2(&u->z, bits);
+        ASSERT(rc == Z_OK);
+    }
+}
+
+static struct step zlib_step(z_stream *z, struct str in, char *out, size_t room)
+{
+    z->next_in = (z_const Bytef *)(uintptr_t)in.p;
+    z->avail_in = (uInt)in.n;
+    z->next_out = (Bytef *)out;
+    z->avail_out = (uInt)room;
+    int rc = inflate(z, Z_NO_FLUSH);
+    struct step s = { in.n - z->avail_in, room - z->avail_out, rc == Z_STREAM_END, NULL };
+    if (s.ended)
+        inflateReset(z);
+    else if (rc != Z_OK && rc != Z_BUF_ERROR)
+        s.fault = z->msg ? z->msg : "corrupt input";
+    return s;
+}
+
+static struct step zstd_step(ZSTD_DCtx *d, struct str in, char *out, size_t room)
+{
+    ZSTD_inBuffer from = { in.p, in.n, 0 };
+    ZSTD_outBuffer to = { out, room, 0 };
+    size_t rc = ZSTD_decompressStream(d, &to, &from);
+    return (struct step){ from.pos, to.pos, rc == 0,
+                          ZSTD_isError(rc) ? ZSTD_getErrorName(rc) : NULL };
+}
+
+static bool check(const struct unpacker *u, const struct step *s, struct err *err)
+{
+    const char *name = packings[u->packing].name;
+    if (u->written > u->limit_bytes)
+        return err_set(err, ERR_LIMIT, "%s: decoded size is larger than the limit of %zu bytes",
+                       name, u->limit_bytes);
+    if (s->fault)
+        return err_set(err, ERR_INVALID, "%s: %s", name, s->fault);
+    return s->ended || s->read + s->written > 0 ||
+           err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
+}
+
+enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out,
+                                 struct err *err)
+{
+    for (size_t moved = 0; moved < slice_bytes;) {
+        size_t left = u->limit_bytes - u->written, room = left < STEP_BYTES ? left + 1 : STEP_BYTES;
+        struct str in = str_sub(u->rest, 0, STEP_BYTES);
+        buf_reserve(out, room);
+        char *to = out->p + out->n;
+        struct step s = u->packing == PACKING_ZSTD ? zstd_step(u->zstd, in, to, room)
+                                                   : zlib_step(&u->z, in, to, room);
+        to[s.written] = 0;
+        out->n += s.written;
+        u->written += s.written;
+        u->rest = str_from(u->rest, s.read);
+        moved += s.read + s.written;
+        if (!check(u, &s, err)) {
+            buf_truncate(out, out->n - u->written);
+            return UNPACK_FAILED;
+        }
+        if (s.ended && (u->rest.n == 0 || !packings[u->packing].repeats))
+            return UNPACK_DONE;
+    }
+    return UNPACK_MORE;
+}

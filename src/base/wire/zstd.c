@@ -1,0 +1,99 @@
+/* zstd, with one compression and one decompression context per thread, freed when the thread ends. */
+#include "base/wire/zstd.h"
+
+#include "base/mem.h"
+#include "base/wire/unpack.h"
+
+#include <pthread.h>
+#include <zstd.h>
+
+enum { PIECE_BYTES = 8 * 1024 };
+
+struct contexts {
+    ZSTD_CCtx *c;
+    struct unpacker *d;
+};
+
+static pthread_key_t contexts_key;
+static pthread_once_t contexts_once = PTHREAD_ONCE_INIT;
+
+static void contexts_free(void *p)
+{
+    struct contexts *all = p;
+    ZSTD_freeCCtx(all->c);
+    unpacker_free(all->d);
+    mem_free(all);
+}
+
+static void contexts_make_key(void)
+{
+    int rc = pthread_key_create(&contexts_key, contexts_free);
+    ASSERT(rc == 0);
+}
+
+static struct contexts *contexts_of_thread(void)
+{
+    pthread_once(&contexts_once, contexts_make_key);
+    struct contexts *all = pthread_getspecific(contexts_key);
+    if (!all) {
+        all = MEM_NEW(struct contexts);
+        all->c = ZSTD_createCCtx();
+        all->d = unpacker_new();
+        ASSERT(all->c);
+        int rc = pthread_setspecific(contexts_key, all);
+        ASSERT(rc == 0);
+    }
+    return all;
+}
+
+void zstd_encode(struct str in, int level, struct buf *out)
+{
+    size_t bound = ZSTD_compressBound(in.n);
+    buf_reserve(out, bound);
+    size_t n =
+        ZSTD_compressCCtx(contexts_of_thread()->c, out->p + out->n, bound, in.p, in.n, level);
+    ASSERT(!ZSTD_isError(n));
+    out->n += n;
+    out->p[out->n] = 0;
+}
+
+bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
+{
+    struct unpacker *u = contexts_of_thread()->d;
+    unpacker_begin(u, PACKING_ZSTD, in, limit_bytes);
+    return unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
+}
+
+struct zstd_packer {
+    ZSTD_CCtx *c;
+};
+
+struct zstd_packer *zstd_packer_new(int level)
+{
+    struct zstd_packer *z = MEM_NEW(struct zstd_packer);
+    z->c = ZSTD_createCCtx();
+    ASSERT(z->c);
+    ZSTD_CCtx_setParameter(z->c, ZSTD_c_compressionLevel, level);
+    return z;
+}
+
+void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct buf *out)
+{
+    ZSTD_inBuffer from = { in.p, in.n, 0 };
+    size_t left;
+    do {
+        buf_reserve(out, PIECE_BYTES);
+        ZSTD_outBuffer to = { out->p + out->n, PIECE_BYTES, 0 };
+        left = ZSTD_compressStream2(z->c, &to, &from, last ? ZSTD_e_end : ZSTD_e_flush);
+        ASSERT(!ZSTD_isError(left));
+        out->n += to.pos;
+        out->p[out->n] = 0;
+    } while (left > 0 || from.pos < from.size);
+}
+
+void zstd_packer_free(struct zstd_packer *z)
+{
+    if (z)
+        ZSTD_freeCCtx(z->c);
+    mem_free(z);
+}

@@ -1,0 +1,328 @@
+/* Writing YAML: go-yaml's choice of styles, libyaml's emitter for the layout. go-yaml's emitter is a port of libyaml's, so
+ * that the layout (folding, indentation, which plain texts need quotes) agrees by construction; what go-yaml decides
+ * before the emitter is here: which strings may be plain, literal blocks, base64 of what is no UTF-8.
+ *
+ * libyaml only fails on a wrong order of events or without memory; both are asserts. */
+#include "base/yaml/emit.h"
+
+#include "base/base64.h"
+#include "base/mem.h"
+#include "base/num.h"
+#include "base/utf8.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unictype.h>
+#include <yaml.h>
+
+struct yaml_emitter {
+    yaml_emitter_t lib;
+    struct buf *out;
+    unsigned depth;
+};
+
+static int write_out(void *arg, unsigned char *p, size_t n)
+{
+    struct yaml_emitter *e = arg;
+    buf_append(e->out, p, n);
+    return 1;
+}
+
+static void emit(struct yaml_emitter *e, yaml_event_t *ev, int made)
+{
+    ASSERT(made);
+    int ok = yaml_emitter_emit(&e->lib, ev);
+    ASSERT(ok);
+}
+
+struct yaml_emitter *yaml_emitter_new(struct buf *out)
+{
+    struct yaml_emitter *e = MEM_NEW(struct yaml_emitter);
+    yaml_event_t ev;
+    e->out = out;
+    int ok = yaml_emitter_initialize(&e->lib);
+    ASSERT(ok);
+    yaml_emitter_set_output(&e->lib, write_out, e);
+    yaml_emitter_set_unicode(&e->lib, 1);
+    emit(e, &ev, yaml_stream_start_event_initialize(&ev, YAML_UTF8_ENCODING));
+    emit(e, &ev, yaml_document_start_event_initialize(&ev, NULL, NULL, NULL, 1));
+    return e;
+}
+
+void yaml_emitter_free(struct yaml_emitter *e)
+{
+    if (!e)
+        return;
+    yaml_emitter_delete(&e->lib);
+    mem_free(e);
+}
+
+void yaml_emit_finish(struct yaml_emitter *e)
+{
+    yaml_event_t ev;
+    ASSERT(e->depth == 0);
+    emit(e, &ev, yaml_document_end_event_initialize(&ev, 1));
+    e->lib.open_ended = 0; /* no "..." after a text that ends in blank lines */
+    emit(e, &ev, yaml_stream_end_event_initialize(&ev));
+}
+
+void yaml_emit_map(struct yaml_emitter *e)
+{
+    yaml_event_t ev;
+    e->depth++;
+    emit(e, &ev, yaml_mapping_start_event_initialize(&ev, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+}
+
+void yaml_emit_map_end(struct yaml_emitter *e)
+{
+    yaml_event_t ev;
+    ASSERT(e->depth > 0);
+    e->depth--;
+    emit(e, &ev, yaml_mapping_end_event_initialize(&ev));
+}
+
+void yaml_emit_list(struct yaml_emitter *e, bool flow)
+{
+    yaml_event_t ev;
+    e->depth++;
+    emit(e, &ev,
+         yaml_sequence_start_event_initialize(
+             &ev, NULL, NULL, 1, flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
+}
+
+void yaml_emit_list_end(struct yaml_emitter *e)
+{
+    yaml_event_t ev;
+    ASSERT(e->depth > 0);
+    e->depth--;
+    emit(e, &ev, yaml_sequence_end_event_initialize(&ev));
+}
+
+static void emit_scalar(struct yaml_emitter *e, struct str s, const char *tag,
+                        yaml_scalar_style_t style)
+{
+    yaml_event_t ev;
+    int implicit = tag == NULL;
+    const char *text = s.n ? s.p : "";
+    emit(e, &ev,
+         yaml_scalar_event_initialize(&ev, NULL, (const yaml_char_t *)tag,
+                                      (const yaml_char_t *)text, int_from_size(s.n), implicit,
+                                      implicit, style));
+}
+
+/* ^[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\.[0-9_]*)?$ : other readers take it for a number. */
+static bool is_base60(struct str s)
+{
+    size_t i = 0;
+    if (i < s.n && (s.p[i] == '+' || s.p[i] == '-'))
+        i++;
+    if (i >= s.n || !ascii_is_digit(s.p[i]))
+        return false;
+    while (i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_'))
+        i++;
+    size_t groups = 0;
+    while (i < s.n && s.p[i] == ':') {
+        size_t digits = 0;
+        for (i++; i < s.n && ascii_is_digit(s.p[i]); digits++)
+            i++;
+        if (digits == 0 || digits > 2 || (digits == 2 && s.p[i - 2] > '5'))
+            return false;
+        groups++;
+    }
+    if (groups == 0)
+        return false;
+    if (i < s.n && s.p[i] == '.')
+        for (i++; i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_');)
+            i++;
+    return i == s.n;
+}
+
+static void emit_binary(struct yaml_emitter *e, struct str s)
+{
+    const size_t line = 70;
+    struct buf text = { 0 }, b = { 0 };
+    base64_encode(s, BASE64_STD, &text);
+    for (size_t at = 0; at < text.n; at += line)
+        buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n",
+                   STR_ARG(str_sub(buf_view(&text), at, line)));
+    emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary",
+                text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
+    buf_deinit(&text);
+    buf_deinit(&b);
+}
+
+void yaml_emit_str(struct yaml_emitter *e, struct str s)
+{
+    if (!utf8_valid(s)) {
+        emit_binary(e, s);
+        return;
+    }
+    struct yaml_node as = { 0 };
+    yaml_resolve(s, &as);
+    yaml_scalar_style_t style = YAML_DOUBLE_QUOTED_SCALAR_STYLE;
+    if (str_find_byte(s, '\n') != STR_NPOS)
+        style = YAML_LITERAL_SCALAR_STYLE;
+    else if (as.kind == YAML_STRING && !is_base60(s))
+        style = YAML_PLAIN_SCALAR_STYLE;
+    emit_scalar(e, s, NULL, style);
+}
+
+static void emit_plain(struct yaml_emitter *e, struct str s)
+{
+    emit_scalar(e, s, NULL, YAML_PLAIN_SCALAR_STYLE);
+}
+
+void yaml_emit_i64(struct yaml_emitter *e, int64_t v)
+{
+    char text[24];
+    emit_plain(e, str_of(text, (size_t)snprintf(text, sizeof text, "%lld", (long long)v)));
+}
+
+void yaml_emit_u64(struct yaml_emitter *e, uint64_t v)
+{
+    char text[24];
+    emit_plain(e, str_of(text, (size_t)(num_put_u64(text, v) - text)));
+}
+
+void yaml_emit_f64(struct yaml_emitter *e, double v)
+{
+    char text[NUM_F64_MAX];
+    if (isfinite(v))
+        emit_plain(e, str_of(text, num_format_f64(text, v)));
+    else
+        emit_plain(e, isnan(v) ? STR(".nan") : v > 0 ? STR(".inf") : STR("-.inf"));
+}
+
+void yaml_emit_bool(struct yaml_emitter *e, bool v)
+{
+    emit_plain(e, v ? STR("true") : STR("false"));
+}
+
+void yaml_emit_null(struct yaml_emitter *e)
+{
+    emit_plain(e, STR("null"));
+}
+
+/* ---- The order of mapping keys ----
+ *
+ * Keys are sorted in natural order, as in the configuration that Prometheus and Alertmanager show.
+ * A key is read as a sequence of tokens, each a run of digits or one other character. Sequences are
+ * compared lexicographically. */
+
+struct key_token {
+    enum { KEY_SYMBOL, KEY_NUMBER, KEY_LETTER } kind; /* in sort order */
+    struct str text;                                  /* a number has no leading zeros here */
+    size_t leading_zeros;
+};
+
+/* Removes the first token from *rest, which must not be empty. */
+static struct key_token next_key_token(struct str *rest)
+{
+    size_t zeros = 0;
+    while (zeros < rest->n && rest->p[zeros] == '0')
+        zeros++;
+    size_t end = zeros;
+    while (end < rest->n && ascii_is_digit(rest->p[end]))
+        end++;
+
+    struct key_token token = { .kind = KEY_NUMBER, .leading_zeros = zeros };
+    if (end == 0) {
+        rune r = utf8_decode(*rest, &end);
+        bool is_letter = uc_is_general_category_withtable(r, UC_CATEGORY_MASK_L);
+        token.kind = is_letter ? KEY_LETTER : KEY_SYMBOL;
+    }
+    token.text = str_sub(*rest, zeros, end - zeros);
+    *rest = str_from(*rest, end);
+    return token;
+}
+
+#define THREE_WAY(a, b) (((a) > (b)) - ((a) < (b)))
+
+/* Comparing the lengths and then the bytes orders numbers by value, whatever their size, and UTF-8
+ * characters by code point. */
+static int compare_key_tokens(struct key_token a, struct key_token b)
+{
+    if (a.kind != b.kind)
+        return THREE_WAY(a.kind, b.kind);
+    if (a.text.n != b.text.n)
+        return THREE_WAY(a.text.n, b.text.n);
+
+    int order = str_cmp(a.text, b.text);
+    return order != 0 ? THREE_WAY(order, 0) : THREE_WAY(a.leading_zeros, b.leading_zeros);
+}
+
+int yaml_key_cmp(struct str a, struct str b)
+{
+    while (a.n > 0 && b.n > 0) {
+        int order = compare_key_tokens(next_key_token(&a), next_key_token(&b));
+        if (order != 0)
+            return order;
+    }
+    return THREE_WAY(a.n, b.n);
+}
+
+/* Returns the value by which a boolean or numeric key is sorted. All other keys follow those. */
+static double key_rank(const struct yaml_node *key)
+{
+    if (key->kind == YAML_BOOL)
+        return key->b ? 1 : 0;
+    bool is_number = key->kind == YAML_INT || key->kind == YAML_FLOAT;
+    return is_number && !isnan(key->f) ? key->f : HUGE_VAL;
+}
+
+static int compare_pairs(const void *left, const void *right)
+{
+    const struct yaml_node *a = ((const struct yaml_pair *)left)->key;
+    const struct yaml_node *b = ((const struct yaml_pair *)right)->key;
+    int order = THREE_WAY(key_rank(a), key_rank(b));
+    return order != 0 ? order : yaml_key_cmp(a->text, b->text);
+}
+
+static void emit_tree_map(struct yaml_emitter *e, const struct yaml_node *node)
+{
+    struct yaml_pair *sorted = mem_dup(node->pairs, node->n * sizeof *sorted);
+    mem_sort(sorted, node->n, sizeof *sorted, compare_pairs);
+
+    yaml_emit_map(e);
+    for (size_t i = 0; i < node->n; i++) {
+        yaml_emit_tree(e, sorted[i].key);
+        yaml_emit_tree(e, sorted[i].value);
+    }
+    yaml_emit_map_end(e);
+    mem_free(sorted);
+}
+
+void yaml_emit_tree(struct yaml_emitter *e, const struct yaml_node *node)
+{
+    switch (node->kind) {
+    case YAML_NULL:
+        yaml_emit_null(e);
+        return;
+    case YAML_BOOL:
+        yaml_emit_bool(e, node->b);
+        return;
+    case YAML_INT:
+        if (node->is_u64)
+            yaml_emit_u64(e, node->u);
+        else
+            yaml_emit_i64(e, node->i);
+        return;
+    case YAML_FLOAT:
+        yaml_emit_f64(e, node->f);
+        return;
+    case YAML_TIMESTAMP:
+    case YAML_STRING:
+        yaml_emit_str(e, node->text);
+        return;
+    case YAML_SEQUENCE:
+        yaml_emit_list(e, false);
+        for (size_t i = 0; i < node->n; i++)
+            yaml_emit_tree(e, node->items[i]);
+        yaml_emit_list_end(e);
+        return;
+    case YAML_MAPPING:
+        emit_tree_map(e, node);
+        return;
+    }
+}

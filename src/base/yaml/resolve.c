@@ -1,0 +1,153 @@
+/* Determines the type of a plain scalar. The rules are those of YAML 1.1 with the differences that
+ * Prometheus and Alertmanager configurations rely on: integers may have the prefixes 0x, 0o, 0b or
+ * 0, and sexagesimal numbers such as 12:30 are strings.
+ *
+ * The keywords, the timestamps and the numbers do not overlap. Each is tried in turn, and a scalar
+ * that is none of them is a string. */
+#include "base/yaml/doc.h"
+
+#include "base/clock.h"
+#include "base/num.h"
+
+#include <math.h>
+
+#define PLAIN_NUMBER_MAX 512 /* longer digit strings are texts: no int64 or float64 needs them */
+
+static const struct word {
+    const char *spellings[3];
+    enum yaml_kind kind;
+    bool b;
+    double f;
+} words[] = {
+    { { "y", "Y" }, YAML_BOOL, true, 0 },
+    { { "yes", "Yes", "YES" }, YAML_BOOL, true, 0 },
+    { { "true", "True", "TRUE" }, YAML_BOOL, true, 0 },
+    { { "on", "On", "ON" }, YAML_BOOL, true, 0 },
+    { { "n", "N" }, YAML_BOOL, false, 0 },
+    { { "no", "No", "NO" }, YAML_BOOL, false, 0 },
+    { { "false", "False", "FALSE" }, YAML_BOOL, false, 0 },
+    { { "off", "Off", "OFF" }, YAML_BOOL, false, 0 },
+    { { "~" }, YAML_NULL, false, 0 },
+    { { "null", "Null", "NULL" }, YAML_NULL, false, 0 },
+    { { ".nan", ".NaN", ".NAN" }, YAML_FLOAT, false, NAN },
+    { { ".inf", ".Inf", ".INF" }, YAML_FLOAT, false, INFINITY },
+    { { "+.inf", "+.Inf", "+.INF" }, YAML_FLOAT, false, INFINITY },
+    { { "-.inf", "-.Inf", "-.INF" }, YAML_FLOAT, false, -INFINITY },
+};
+
+static const struct word *find_word(struct str text)
+{
+    for (size_t i = 0; text.n <= 5 && i < ARRAY_LEN(words); i++)
+        for (size_t k = 0; k < ARRAY_LEN(words[i].spellings); k++)
+            if (str_eq(str_c(words[i].spellings[k]), text))
+                return &words[i];
+    return NULL;
+}
+
+/* Cuts 1 to `max` digits off *s; false if there is none. */
+static bool cut_digits(struct str *s, size_t min, size_t max, int *value)
+{
+    size_t n = 0;
+    *value = 0;
+    while (n < s->n && n < max && ascii_is_digit(s->p[n]))
+        *value = *value * 10 + (s->p[n++] - '0');
+    *s = str_from(*s, n);
+    return n >= min;
+}
+
+static bool cut_byte(struct str *s, char c)
+{
+    if (s->n == 0 || s->p[0] != c)
+        return false;
+    *s = str_from(*s, 1);
+    return true;
+}
+
+static bool parse_zone(struct str *s)
+{
+    if (cut_byte(s, 'Z'))
+        return true;
+    int hours, minutes;
+    if (!cut_byte(s, '+') && !cut_byte(s, '-'))
+        return false;
+    return cut_digits(s, 2, 2, &hours) && cut_byte(s, ':') && cut_digits(s, 2, 2, &minutes) &&
+           hours <= 24 && minutes <= 60;
+}
+
+/* The four layouts that go-yaml tries: date, date and time with T, t (zone required) or a space (no zone). */
+static bool is_timestamp(struct str s)
+{
+    int year, month, day, hour, minute, second;
+    if (!cut_digits(&s, 4, 4, &year) || !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &month) ||
+        !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &day))
+        return false;
+    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
+        return false;
+    if (s.n == 0)
+        return true;
+    bool zoned = s.p[0] == 'T' || s.p[0] == 't';
+    if (!zoned && s.p[0] != ' ')
+        return false;
+    s = str_from(s, 1);
+    if (!cut_digits(&s, 1, 2, &hour) || !cut_byte(&s, ':') || !cut_digits(&s, 1, 2, &minute) ||
+        !cut_byte(&s, ':') || !cut_digits(&s, 1, 2, &second))
+        return false;
+    if (hour > 23 || minute > 59 || second > 59)
+        return false;
+    if (s.n >= 2 && (s.p[0] == '.' || s.p[0] == ',') && ascii_is_digit(s.p[1])) {
+        size_t n = 1;
+        while (n < s.n && ascii_is_digit(s.p[n]))
+            n++;
+        s = str_from(s, n);
+    }
+    return (!zoned || parse_zone(&s)) && s.n == 0;
+}
+
+/* Fills *out if text is a number, and leaves it unchanged otherwise. An integer that does not fit
+ * into 64 bits is a float. */
+static void parse_number(struct str text, struct yaml_node *out)
+{
+    if (text.n > PLAIN_NUMBER_MAX)
+        return;
+
+    /* Underscores group digits, except at the start and in a number that starts with a point. */
+    char compact[PLAIN_NUMBER_MAX];
+    struct str number = str_of(compact, 0);
+    bool grouped = text.p[0] != '_' && text.p[0] != '.', decimal = true;
+    for (size_t i = 0; i < text.n; i++) {
+        char c = text.p[i];
+        if (c == '_' && grouped)
+            continue;
+        compact[number.n++] = c;
+        decimal &= ascii_is_digit(c) || str_find_byte(STR("+-.eE"), c) != STR_NPOS;
+    }
+
+    int64_t i;
+    uint64_t u;
+    double f;
+    if (num_parse_i64(number, 0, &i)) {
+        out->kind = YAML_INT;
+        out->i = i;
+        out->f = (double)i;
+    } else if (num_parse_u64(number, 0, &u)) {
+        out->kind = YAML_INT;
+        out->is_u64 = true;
+        out->u = u;
+        out->f = (double)u;
+    } else if (decimal && num_parse_f64(number, &f, NULL)) {
+        out->kind = YAML_FLOAT;
+        out->f = f;
+    }
+}
+
+void yaml_resolve(struct str text, struct yaml_node *out)
+{
+    const struct word *word = find_word(text.n > 0 ? text : STR("~"));
+
+    out->kind = word ? word->kind : is_timestamp(text) ? YAML_TIMESTAMP : YAML_STRING;
+    out->b = word && word->b;
+    out->f = word ? word->f : 0;
+    out->is_u64 = false;
+    if (out->kind == YAML_STRING)
+        parse_number(text, out);
+}

@@ -1,0 +1,307 @@
+/* amtool alert: query and add. */
+#include "cmd/tocsinctl/alerts_int.h"
+
+#include "base/mem.h"
+#include "base/url/url.h"
+#include "base/utf8.h"
+#include "model/labels.h"
+
+#define FINGERPRINT_SHOWN 8   /* enough for --alert to find one among some thousands */
+#define COMPARED_MAX      500 /* alerts whose labels are compared, each with each */
+#define SHARED_BYTES_MIN  6   /* fewer are not worth leaving out */
+
+static bool read_alert(struct ctl *c, struct json_reader *r, struct shown_alert *a)
+{
+    const struct ctl_member members[] = {
+        { "labels", .labels = &a->labels },
+        { "annotations", .labels = &a->annotations },
+        { "startsAt", .time = &a->starts_at },
+        { "endsAt", .time = &a->ends_at },
+        { "generatorURL", .text = &a->generator_url },
+        { "fingerprint", .text = &a->fingerprint },
+        { "status.state", .text = &a->state },
+        { 0 },
+    };
+    return jr_raw(r, &a->raw) &&
+           (ctl_read_json(c->arena, a->raw, members, &c->err) || jr_fail(r, "not an alert"));
+}
+
+bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count)
+{
+    struct json_reader r;
+    size_t capacity = 0;
+    *out = NULL;
+    *count = 0;
+    json_reader_init(&r, body, c->arena);
+    for (jr_array(&r); jr_element(&r); ++*count) {
+        ARENA_RESERVE(c->arena, *out, capacity, *count + 1);
+        (*out)[*count].position = *count;
+        read_alert(c, &r, &(*out)[*count]);
+    }
+    return jr_finish(&r, &c->err);
+}
+
+static int by_start(const void *left, const void *right)
+{
+    const struct shown_alert *a = left, *b = right;
+    int order = wire_time_cmp(a->starts_at.t, b->starts_at.t);
+    return order ? order : a->position < b->position ? -1 : a->position > b->position;
+}
+
+struct str alerts_map_text(struct arena *a, struct labels ls)
+{
+    struct str *parts = arena_alloc_array(a, ls.n, sizeof *parts);
+    for (size_t i = 0; i < ls.n; i++)
+        parts[i] = arena_concat(
+            a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
+    str_sort(parts, ls.n);
+    struct buf out = { 0 };
+    for (size_t i = 0; i < ls.n; i++) {
+        buf_c(&out, i ? " " : "");
+        buf_str(&out, parts[i]);
+    }
+    return arena_str_take(a, &out);
+}
+
+struct str alerts_map_value(struct labels ls, struct str name)
+{
+    for (size_t i = 0; i < ls.n; i++)
+        if (str_eq(ls.v[i].name, name))
+            return ls.v[i].value;
+    return STR_EMPTY;
+}
+
+static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
+{
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, 4);
+    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
+                                        STR_INIT("Summary"), STR_INIT("State") };
+    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
+        ctl_table_cell(&t, heads[i]);
+    for (size_t i = 0; i < n; i++) {
+        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
+        ctl_table_date(c, &t, &v[i].starts_at);
+        ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
+        ctl_table_cell(&t, v[i].state);
+    }
+    ctl_table_write(&t, &c->out);
+}
+
+/* Do all alerts of this name have this label with this value? If not, *shared is how many bytes all of their values begin with. */
+static bool is_common(const struct shown_alert *v, size_t n, struct str alertname,
+                      const struct label *l, size_t *shared)
+{
+    bool common = n <= COMPARED_MAX;
+    *shared = common ? l->value.n : 0;
+    for (size_t i = 0; n <= COMPARED_MAX && i < n; i++) {
+        if (!str_eq(alerts_map_value(v[i].labels, STR("alertname")), alertname))
+            continue;
+        struct str other = alerts_map_value(v[i].labels, l->name);
+        size_t same = 0;
+        while (same < *shared && same < other.n && other.p[same] == l->value.p[same])
+            same++;
+        *shared = same;
+        common = common && str_eq(other, l->value);
+    }
+    return common;
+}
+
+/* Pods and hosts differ at the end of long names: the words of the first `shared` bytes give way. */
+static void write_value_end(struct buf *out, struct str value, size_t shared)
+{
+    while (shared && str_find_byte(STR("-_./: "), value.p[shared - 1]) == STR_NPOS)
+        shared--;
+    if (shared >= SHARED_BYTES_MIN) {
+        buf_c(out, "…");
+        value = str_from(value, shared);
+    }
+    buf_str(out, value);
+}
+
+enum room { ROOM_AMPLE, ROOM_TIGHT };
+
+/* The labels but for the name: first those that tell the alert from others of its name, since the end may be cut off. Returns how many
+ * runes these are. */
+static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n,
+                          const struct shown_alert *a, enum room room)
+{
+    struct buf telling = { 0 }, rest = { 0 };
+    struct str name = alerts_map_value(a->labels, STR("alertname"));
+    for (size_t i = 0, shared; i < a->labels.n; i++) {
+        const struct label *l = &a->labels.v[i];
+        if (str_eq(l->name, STR("alertname")))
+            continue;
+        struct buf *to = is_common(v, n, name, l, &shared) ? &rest : &telling;
+        buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(l->name));
+        write_value_end(to, l->value, to == &telling && room == ROOM_TIGHT ? shared : 0);
+    }
+    size_t runes = utf8_count(buf_view(&telling)) + (telling.n && rest.n);
+    buf_printf(&telling, "%s%.*s", telling.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
+    ctl_table_take(t, &telling);
+    buf_deinit(&rest);
+    return runes;
+}
+
+/* On a terminal: no two alerts look alike, and a line is a line. Where there is no room for both, the summary gives way to the labels. */
+static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t n, enum room room)
+{
+    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
+                                        STR_INIT("State"),     STR_INIT("Starts At"),
+                                        STR_INIT("Labels"),    STR_INIT("Summary") };
+    enum { LABELS_COLUMN = 4 };
+    struct ctl_table t;
+    size_t *telling = arena_alloc_array(c->arena, n, sizeof *telling);
+    ctl_table_init(&t, c->arena, room == ROOM_AMPLE ? ARRAY_LEN(heads) : LABELS_COLUMN + 1);
+    for (size_t i = 0; i < t.columns; i++)
+        ctl_table_cell(&t, heads[i]);
+    for (size_t i = 0; i < n; i++) {
+        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
+        ctl_table_cell(&t, utf8_prefix(v[i].fingerprint, FINGERPRINT_SHOWN));
+        ctl_table_cell(&t, v[i].state);
+        ctl_table_date(c, &t, &v[i].starts_at);
+        telling[i] = labels_cell(&t, v, n, &v[i], room);
+        if (room == ROOM_AMPLE)
+            ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
+    }
+    bool fits = ctl_table_fit(&t, room == ROOM_AMPLE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
+    for (size_t i = 0; fits && i < n; i++)
+        fits = utf8_count(t.cells[(i + 1) * t.columns + LABELS_COLUMN]) >= telling[i];
+    if (fits || room == ROOM_TIGHT)
+        ctl_table_write(&t, &c->out);
+    else
+        print_for_people(c, v, n, ROOM_TIGHT);
+}
+
+static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
+{
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, 6);
+    static const struct str heads[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
+                                        STR_INIT("Starts At"),     STR_INIT("Ends At"),
+                                        STR_INIT("Generator URL"), STR_INIT("State") };
+    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
+        ctl_table_cell(&t, heads[i]);
+    for (size_t i = 0; i < n; i++) {
+        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].labels));
+        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].annotations));
+        ctl_table_date(c, &t, &v[i].starts_at);
+        ctl_table_date(c, &t, &v[i].ends_at);
+        ctl_table_cell(&t, v[i].generator_url);
+        ctl_table_cell(&t, v[i].state);
+    }
+    ctl_table_write(&t, &c->out);
+}
+
+void alerts_sort(struct shown_alert *v, size_t n)
+{
+    mem_sort(v, n, sizeof *v, by_start);
+}
+
+void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n)
+{
+    if (str_eq(c->f.output, STR("extended")))
+        print_extended(c, v, n);
+    else if (ctl_terminal_columns(c))
+        print_for_people(c, v, n, ROOM_AMPLE);
+    else
+        print_simple(c, v, n);
+}
+
+bool alerts_print(struct ctl *c, struct str body)
+{
+    struct shown_alert *v;
+    size_t n;
+    if (!alerts_read(c, body, &v, &n))
+        return false;
+    if (str_eq(c->f.output, STR("json"))) {
+        buf_str(&c->out, str_trim(body));
+        buf_byte(&c->out, '\n');
+        return true;
+    }
+    alerts_sort(v, n);
+    if (ctl_terminal_columns(c))
+        alerts_explain(c, v, n);
+    alerts_print_table(c, v, n);
+    return true;
+}
+
+/* Filters go to the server as given; only the first may be a bare alert name. */
+void alerts_filter_query(struct ctl *c, struct buf *q)
+{
+    struct str_list texts = ctl_matcher_texts(c);
+    for (size_t i = 0; i < texts.n; i++)
+        http_form_add(q, "filter", texts.v[i]);
+}
+
+void alerts_matchers_query(const struct matchers *ms, struct buf *q)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < ms->n; i++) {
+        buf_reset(&text);
+        matcher_write(&text, &ms->v[i]);
+        http_form_add(q, "filter", buf_view(&text));
+    }
+    buf_deinit(&text);
+}
+
+struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a)
+{
+    struct matchers ms = { .v = arena_alloc_array(c->arena, a->labels.n, sizeof *ms.v),
+                           .n = a->labels.n };
+    for (size_t i = 0; i < ms.n; i++)
+        ms.v[i] = (struct matcher){ .op = MATCH_EQ,
+                                    .name = a->labels.v[i].name,
+                                    .value = a->labels.v[i].value };
+    return ms;
+}
+
+int ctl_alert_query(struct ctl *c)
+{
+    struct buf q = { 0 };
+    bool none = !c->f.silenced && !c->f.inhibited && !c->f.active && !c->f.unprocessed;
+    buf_printf(&q, "/alerts?active=%s", c->f.active || none ? "true" : "false");
+    alerts_filter_query(c, &q);
+    buf_printf(&q, "&inhibited=%s", c->f.inhibited ? "true" : "false");
+    if (c->f.receiver.n)
+        http_form_add(&q, "receiver", c->f.receiver);
+    buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false",
+               c->f.unprocessed ? "true" : "false");
+    struct str path = arena_str_take(c->arena, &q), body;
+    if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", "fingerprint", &body))
+        return ctl_fail(c);
+    return alerts_print(c, body) ? 0 : ctl_fail(c);
+}
+
+int ctl_alert_add(struct ctl *c)
+{
+    struct labels labels, annotations;
+    if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must be specified as key=value pairs",
+                         &labels) ||
+        !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs",
+                         &annotations))
+        return ctl_fail(c);
+    struct go_time start = { .t = WIRE_TIME_ZERO }, end = { .t = WIRE_TIME_ZERO };
+    if ((c->f.start.n && !ctl_parse_time(c->f.start, &start, &c->err)) ||
+        (c->f.end.n && !ctl_parse_time(c->f.end, &end, &c->err)))
+        return ctl_fail(c);
+    struct buf body = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &body);
+    jw_array(&w);
+    jw_object(&w);
+    jw_key(&w, STR("annotations"));
+    labels_write_json(&w, annotations);
+    ctl_write_time(&w, STR("endsAt"), &end);
+    ctl_write_time(&w, STR("startsAt"), &start);
+    if (c->f.generator_url.n)
+        jw_kv(&w, STR("generatorURL"), c->f.generator_url);
+    jw_key(&w, STR("labels"));
+    labels_write_json(&w, labels);
+    jw_object_end(&w);
+    jw_array_end(&w);
+    struct str text = arena_str_take(c->arena, &body), answer;
+    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &answer)
+               ? 0
+               : ctl_fail(c);
+}

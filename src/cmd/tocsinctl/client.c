@@ -1,0 +1,402 @@
+/* The API as a verb sees it: requests over the edge's client on a loop of this thread, one at a time for most verbs. A whole
+ * command of amtool's shares one deadline (--timeout). Errors read as those of upstream's generated client. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/mem.h"
+#include "base/url/url.h"
+#include "base/version.h"
+#include "io/auth/auth.h"
+#include "io/http/client_config.h"
+#include "io/http/header.h"
+#include "io/http_client/http_client.h"
+#include "io/net/tls.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/loop.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define ANSWER_BYTES_MAX ((size_t)256 << 20)
+
+/* A replica that does not say its status in this time is not the one to talk to, if there are others. */
+#define STATUS_MS 3000
+
+struct server {
+    struct str base;          /* scheme://host/prefix, without a slash at the end */
+    struct str authorization; /* from the URL's user */
+};
+
+struct ctl_client {
+    struct loop *loop;
+    struct http_client *http;
+    struct http_client_config config;
+    struct arena config_arena; /* not the verb's, which some exchange while they ask */
+    struct yaml_doc doc;
+    struct server *servers; /* those of --alertmanager.url */
+    size_t servers_count;
+    struct server at;      /* the one that is asked */
+    struct labels headers; /* those of --header */
+    mono_ms deadline;
+};
+
+struct pending {
+    struct ctl_request pub; /* first */
+    struct ctl *c;
+    struct http_call call;
+};
+
+static void call_done(void *arg, const struct http_result *r)
+{
+    struct pending *p = arg;
+    struct ctl_request *q = &p->pub;
+    q->ok = r->arrived && r->err.code == ERR_NONE;
+    q->done = true;
+    if (q->ok) {
+        q->answer.status = r->status;
+        q->answer.body = arena_str(p->c->arena, r->body);
+    } else {
+        q->err = r->err;
+    }
+    loop_stop(p->c->client->loop);
+}
+
+static bool load_http_config(struct ctl *c, struct ctl_client *cl)
+{
+    struct str text;
+    struct binding b = { .arena = &cl->config_arena };
+    struct str path = c->f.http_config_file;
+    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(&cl->doc, text, &c->err) &&
+              bind_document(&b, &http_client_config_bind, cl->doc.root, &cl->config, &c->err);
+    if (ok)
+        http_client_config_resolve(&cl->config, fs_dir_of(path), &cl->config_arena);
+    if (ok && tls_check_client_config(&cl->config, fs_posix(), &c->err))
+        return true;
+    c->no_blank_line = true;
+    return err_wrap(&c->err, "%s",
+                    ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
+}
+
+static bool read_url(struct ctl *c, struct str text, struct server *out)
+{
+    struct http_url u;
+    if (str_starts(text, STR("//")))
+        text = arena_printf(c->arena, "http:%.*s", STR_ARG(text));
+    else if (str_find(text, STR("://")) == STR_NPOS)
+        text = arena_printf(c->arena, "http://%.*s", STR_ARG(text));
+    if (!http_url_parse(c->arena, text, &u, &c->err))
+        return false;
+    if (u.has_user && c->f.http_config_file.n) {
+        c->no_blank_line = true;
+        return err_set(&c->err, ERR_INVALID,
+                       "basic authentication and http.config.file are mutually exclusive");
+    }
+    if (u.has_user) {
+        struct buf header = { 0 };
+        http_basic_write(&header, u.user, u.password);
+        out->authorization = arena_str_take(c->arena, &header);
+        u.has_user = false;
+    }
+    if (u.host.n == 0)
+        u.host = STR("localhost:9093");
+    u.path = http_path_clean(c->arena, arena_printf(c->arena, "/%.*s", STR_ARG(u.path)));
+    u.path.n -= u.path.n == 1;
+    u.raw_path = u.raw_query = u.fragment = u.raw_fragment =
+        STR_EMPTY; /* of an address out of a browser */
+    u.force_query = false;
+    out->base = http_url_text(c->arena, &u);
+    return true;
+}
+
+static bool read_urls(struct ctl *c, struct ctl_client *cl)
+{
+    cl->servers = arena_alloc_array(c->arena, c->f.urls.n, sizeof *cl->servers);
+    for (size_t i = 0; i < c->f.urls.n; i++) {
+        struct server *s = &cl->servers[i];
+        *s = (struct server){ .base = STR_EMPTY };
+        if (!read_url(c, c->f.urls.v[i], s))
+            return false;
+        for (size_t k = 0; k < i; k++)
+            if (str_eq(cl->servers[k].base, s->base))
+                return err_set(&c->err, ERR_INVALID,
+                               "flag 'alertmanager.url' cannot be repeated for one server: %.*s",
+                               STR_ARG(s->base));
+    }
+    cl->servers_count = c->f.urls.n;
+    cl->at = cl->servers[0];
+    return true;
+}
+
+static struct ctl_client *make_client(struct ctl *c)
+{
+    struct ctl_client *cl = MEM_NEW(struct ctl_client);
+    cl->loop = loop_new("ctl");
+    cl->http = http_client_new(
+        cl->loop,
+        &(struct http_client_options){
+            .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
+    arena_init(&cl->config_arena, ARENA_NO_LIMIT);
+    http_client_config_init(&cl->config);
+    cl->config.proxy.proxy_from_environment =
+        c->f.http_config_file.n == 0; /* as Go's default client; a file says so itself */
+    c->client = cl;
+    ctl_client_renew(c);
+    return cl;
+}
+
+static struct ctl_request *begin(struct ctl *c, const char *method, struct str url, struct str body,
+                                 struct str content_type)
+{
+    struct ctl_client *cl = c->client;
+    struct pending *p = ARENA_NEW(c->arena, struct pending);
+    struct http_header *headers = arena_alloc_array(c->arena, 3 + cl->headers.n, sizeof *headers);
+    size_t n = 0;
+    headers[n++] = (struct http_header){ STR("Accept"), STR("application/json") };
+    if (content_type.n)
+        headers[n++] = (struct http_header){ STR("Content-Type"), content_type };
+    if (cl->at.authorization.n)
+        headers[n++] = (struct http_header){ STR("Authorization"), cl->at.authorization };
+    for (size_t i = 0; i < cl->headers.n; i++)
+        headers[n++] = (struct http_header){ cl->headers.v[i].name, cl->headers.v[i].value };
+    int64_t left = cl->deadline.ms - clock_mono().ms;
+    p->c = c;
+    p->call = (struct http_call){ .method = str_c(method),
+                                  .url = url,
+                                  .headers = headers,
+                                  .headers_count = n,
+                                  .body = body,
+                                  .config = &cl->config,
+                                  .timeout_ms = left > 0 ? left : 1,
+                                  .response_bytes_max = ANSWER_BYTES_MAX,
+                                  .done = call_done,
+                                  .arg = p };
+    http_client_send(cl->http, &p->call);
+    return &p->pub;
+}
+
+static bool await(struct ctl *c, const struct ctl_request *q, struct ctl_answer *answer)
+{
+    while (!q->done)
+        loop_run(c->client->loop);
+    if (q->ok)
+        *answer = q->answer;
+    else
+        c->err = q->err;
+    return q->ok;
+}
+
+/* "0.34.1" -> "0.34" */
+static struct str minor_version(struct str v)
+{
+    size_t first = str_find_byte(v, '.');
+    if (first == STR_NPOS)
+        return v;
+    size_t second = str_find_byte(str_from(v, first + 1), '.');
+    return second == STR_NPOS ? v : str_sub(v, 0, first + 1 + second);
+}
+
+static bool get_status(struct ctl *c, struct ctl_answer *answer)
+{
+    struct err kept = c->err;
+    bool ok = await(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), answer) &&
+              answer->status == 200;
+    c->err = kept;
+    return ok;
+}
+
+/* Of several servers the first that answers is asked from now on; if none does, the first one's error is told by who asks it. */
+static bool choose_server(struct ctl *c, struct ctl_answer *answer)
+{
+    struct ctl_client *cl = c->client;
+    if (cl->servers_count == 1)
+        return get_status(c, answer);
+    for (size_t i = 0; i < cl->servers_count; i++) {
+        ctl_client_hurry(c, STATUS_MS);
+        cl->at = cl->servers[i];
+        bool ok = get_status(c, answer);
+        ctl_client_renew(c);
+        if (ok)
+            return true;
+    }
+    cl->at = cl->servers[0];
+    return false;
+}
+
+/* amtool's warning. Versions are those of one product: tocsin's server says in `revision` that it is one, and which; any other
+ * is an Alertmanager, of which this command line knows one release. */
+static void check_version(struct ctl *c, struct ctl_answer answer)
+{
+    struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER),
+               prefix = STR("tocsin-");
+    const struct ctl_member members[] = { { "versionInfo.version", .text = &version },
+                                          { "versionInfo.revision", .text = &revision },
+                                          { 0 } };
+    ctl_read_json(c->arena, answer.body, members, &(struct err){ 0 });
+    bool tocsin = str_starts(revision, prefix);
+    if (tocsin) {
+        version = str_from(revision, prefix.n);
+        own = STR(TOCSIN_VERSION);
+    }
+    if (version.p && !str_eq(minor_version(version), minor_version(own)))
+        fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
+                c->name, STR_ARG(own), tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
+}
+
+bool ctl_connect(struct ctl *c)
+{
+    if (c->client)
+        return true;
+    if (c->f.urls.n == 0 || c->f.urls.v[0].n == 0) {
+        c->no_blank_line = true;
+        return err_set(&c->err, ERR_INVALID, "required flag --alertmanager.url not provided");
+    }
+    struct ctl_client *cl = make_client(c);
+    if (!read_urls(c, cl) || (c->f.http_config_file.n && !load_http_config(c, cl)))
+        return false;
+    struct ctl_answer status;
+    if ((c->f.version_check || cl->servers_count > 1) && choose_server(c, &status) &&
+        c->f.version_check)
+        check_version(c, status);
+    return true;
+}
+
+struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
+                                  struct str body)
+{
+    struct str url =
+        arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
+    return begin(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
+}
+
+void ctl_api_wait(struct ctl *c)
+{
+    loop_run(c->client->loop);
+}
+
+struct str ctl_server_url(struct ctl *c, struct str url)
+{
+    if (!str_contains(url, STR("://")))
+        url = arena_printf(c->arena, "http://%.*s", STR_ARG(url));
+    while (str_ends(url, STR("/")))
+        url.n--;
+    return url;
+}
+
+/* A client that knows no server of its own. */
+static bool connect_plain(struct ctl *c)
+{
+    struct labels headers;
+    if (!ctl_split_pairs(c, c->f.headers, &headers))
+        return false;
+    for (size_t i = 0; i < headers.n; i++)
+        if (!http_header_name_valid(headers.v[i].name) ||
+            !http_header_value_valid(headers.v[i].value))
+            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header",
+                           STR_ARG(c->f.headers.v[i]));
+    struct ctl_client *cl = make_client(c);
+    cl->headers = labels_copy(&cl->config_arena, headers);
+    return c->f.http_config_file.n == 0 || load_http_config(c, cl);
+}
+
+bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
+              struct str body, struct str content_type, struct ctl_answer *answer)
+{
+    if (!c->client && !connect_plain(c))
+        return false;
+    ctl_client_renew(c); /* its time begins anew with each request */
+    struct str url =
+        arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
+    return await(c, begin(c, method, url, body, content_type), answer);
+}
+
+/* What the API's description calls this status of this operation; NULL: it does not name it. */
+static const char *kind_of(int status, const char *operation)
+{
+    static const struct {
+        int status;
+        const char *kind, *operations;
+    } kinds[] = {
+        { 400, "BadRequest", "getAlerts postAlerts getSilences postSilences" },
+        { 404, "NotFound", "postSilences getSilence deleteSilence" },
+        { 500, "InternalServerError", "getAlerts postAlerts getSilences getSilence deleteSilence" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
+        for (struct str rest = str_c(kinds[i].operations), one;
+             kinds[i].status == status && str_split(&rest, ' ', &one);)
+            if (str_eq(one, str_c(operation)))
+                return kinds[i].kind;
+    return NULL;
+}
+
+bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path,
+                   const char *shown, const char *operation, struct err *err)
+{
+    if (answer->status == 200)
+        return true;
+    const char *kind = kind_of(answer->status, operation);
+    enum err_code code = answer->status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
+    struct str text = str_trim(answer->body);
+    if (!kind)
+        return err_set(err, code, "[%s %s] %s (status %d): %.*s", method, shown, operation,
+                       answer->status, STR_ARG(text));
+    /* The 404 of a silence has no body in the API's description. */
+    bool bodyless = answer->status == 404 && str_starts(path, STR("/silence/"));
+    return err_set(err, code, "[%s %s][%d] %s%s%s%.*s", method, shown, answer->status, operation,
+                   kind, bodyless ? "" : " ", bodyless ? 0 : (int)text.n, text.p);
+}
+
+bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
+                const char *shown, const char *operation, struct str *out)
+{
+    struct ctl_answer answer;
+    if (!ctl_connect(c) || !await(c, ctl_api_begin(c, method, path, body), &answer) ||
+        !ctl_answer_ok(&answer, method, path, shown, operation, &c->err))
+        return false;
+    *out = answer.body;
+    return true;
+}
+
+bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body)
+{
+    return ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body) &&
+           ctl_read_json(c->arena, *body, members, &c->err);
+}
+
+void ctl_client_renew(struct ctl *c)
+{
+    ASSERT(c->client);
+    c->client->deadline =
+        mono_add(clock_mono(), c->f.timeout_ns > 0 ? c->f.timeout_ns / 1000000 : 30000);
+}
+
+void ctl_client_hurry(struct ctl *c, int64_t ms)
+{
+    mono_ms soon = mono_add(clock_mono(), ms);
+    if (soon.ms < c->client->deadline.ms)
+        c->client->deadline = soon;
+}
+
+size_t ctl_servers_count(const struct ctl *c)
+{
+    return c->client->servers_count;
+}
+
+struct str ctl_use_server(struct ctl *c, size_t i)
+{
+    ASSERT(i < c->client->servers_count);
+    c->client->at = c->client->servers[i];
+    return c->client->at.base;
+}
+
+void ctl_client_free(struct ctl *c)
+{
+    struct ctl_client *cl = c->client;
+    if (!cl)
+        return;
+    http_client_free(cl->http);
+    loop_free(cl->loop);
+    yaml_doc_deinit(&cl->doc);
+    arena_deinit(&cl->config_arena);
+    mem_free(cl);
+    c->client = NULL;
+}

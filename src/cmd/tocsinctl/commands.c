@@ -1,0 +1,515 @@
+/* The commands of tocsinctl that correspond to amtool's, and tocsin's own additions.
+ *
+ * Parsing, --help, shell completion and the man page all derive from these tables. Every command
+ * needs a one-line summary and at least one example. promtool_commands.c has the other commands. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/compiler.h"
+#include "cmd/tocsinctl/commands_int.h"
+
+static const struct flag global_flags[] = {
+    FLAGS_HEADING("Connection flags"),
+    F(STRS, urls, "alertmanager.url", 0, NULL,
+      "Base URL of the tocsin or Alertmanager server. Repeat it for each replica: queries merge "
+      "their results, and other commands use the first that responds.",
+      .placeholder = "URL"),
+    HTTP_CONFIG,
+    F(GO_DURATION, timeout_ns, "timeout", 0, "30s",
+      "Give up when the server has not responded within this time."),
+    F(BOOL, version_check, "version-check", 0, "true",
+      "Warn when the server's release differs from that of this client."),
+
+    FLAGS_HEADING("Output flags"),
+    F(ENUM, output, "output", 'o', "simple",
+      "Print a short table, a table with all fields, or JSON for scripts.",
+      .choices = "simple,extended,json"),
+    F(STR, date_format, "date.format", 0, CTL_DATE_FORMAT,
+      "Go time layout for timestamps, or \"relative\" for the distance from now. Simple tables on "
+      "a terminal use relative times by default.",
+      .placeholder = "LAYOUT"),
+    F(BOOL, verbose, "verbose", 'v', "false",
+      "Print the warnings and notes that otherwise appear only on a terminal."),
+
+    FLAGS_HEADING("Feature flags"),
+    F(STRS, enable_features, "enable-feature", 0, NULL,
+      "Optional matcher or PromQL features to turn on, separated by commas, such as "
+      "utf8-strict-mode. Use the same list as the server.",
+      .placeholder = "NAME,..."),
+};
+
+#define MATCHER_SYNTAX                                                                             \
+    "A matcher has the form name=value, name!=value, name=~regex or name!~regex, and all "         \
+    "matchers must match. A plain word as the first argument is short for alertname=WORD."
+#define TIME_SYNTAX "an RFC 3339 timestamp such as 2030-01-31T18:00:00Z"
+
+static const struct command_arg matcher_args[] = {
+    ARG(matchers, "matcher", true, "Label matcher that selects alerts."),
+};
+
+#define AUTHOR                                                                                     \
+    F(STR, author, "author", 'a', NULL,                                                            \
+      "Name to record as the creator. The default is your login name.", .placeholder = "NAME")
+#define RECEIVER                                                                                   \
+    F(STR, receiver, "receiver", 'r', NULL,                                                        \
+      "Include only alerts that are routed to a receiver whose name matches this regular "         \
+      "expression.",                                                                               \
+      .placeholder = "REGEX")
+#define POLLING                                                                                    \
+    F(GO_DURATION, watch_interval_ns, "interval", 0, "2s", "Time between polls of the server."),   \
+        F(I64, watch_polls, "count", 0, "0",                                                       \
+          "Exit after this many polls. With 0, run until interrupted.")
+
+/* ---- alert ---- */
+
+static const struct flag alert_query_flags[] = {
+    F(BOOL, active, "active", 'a', "false",
+      "Include alerts that are neither silenced nor inhibited."),
+    F(BOOL, silenced, "silenced", 's', "false", "Include alerts that a silence mutes."),
+    F(BOOL, inhibited, "inhibited", 'i', "false", "Include alerts that an inhibition rule mutes."),
+    F(BOOL, unprocessed, "unprocessed", 'u', "false",
+      "Include alerts whose state the server has not determined yet."),
+    RECEIVER,
+};
+static const struct flag alert_add_flags[] = {
+    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
+      .placeholder = "NAME=VALUE"),
+    F(STR, start, "start", 0, NULL, "When the alert began, as " TIME_SYNTAX ". The default is now.",
+      .placeholder = "TIME"),
+    F(STR, end, "end", 0, NULL,
+      "When the alert resolves. By default the server's resolve_timeout applies.",
+      .placeholder = "TIME"),
+    F(STR, generator_url, "generator-url", 0, NULL,
+      "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
+};
+static const struct command_arg alert_add_args[] = {
+    ARG(matchers, "label", true, "Label of the alert, as name=value."),
+};
+static const struct flag alert_watch_flags[] = { RECEIVER, POLLING };
+static const struct flag alert_ack_flags[] = {
+    F(STR, fingerprint, "alert", 0, NULL,
+      "Select one alert by its fingerprint, or by a unique prefix of it.",
+      .placeholder = "FINGERPRINT"),
+    AUTHOR,
+    F(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
+};
+
+static const struct command alert_commands[] = {
+    {
+        .name = "query",
+        .run = ctl_alert_query,
+        FLAGS(alert_query_flags),
+        ARGS(matcher_args),
+        .is_default = true,
+        .help =
+            "List the alerts that are firing.\n\n"
+            "Without a state flag, the list omits silenced and inhibited alerts. " MATCHER_SYNTAX,
+        .examples = "% alert query DiskFull 'instance=~db.*'\n"
+                    "% alert query --silenced --inhibited -o extended",
+    },
+    {
+        .name = "add",
+        .run = ctl_alert_add,
+        FLAGS(alert_add_flags),
+        ARGS(alert_add_args),
+        .help = "Post an alert to the server.\n\n"
+                "The alert is routed and notified like any other, which makes this command useful "
+                "for testing a receiver. A plain word as the first argument is the alert's name.",
+        .examples = "% alert add DiskFull instance=db1 --annotation='summary=\"Only a test\"'",
+    },
+    {
+        .name = "watch",
+        .run = ctl_alert_watch,
+        FLAGS(alert_watch_flags),
+        ARGS(matcher_args),
+        .help = "Follow alerts as they fire, change and resolve.\n\n"
+                "On a terminal the list is redrawn. Otherwise each change is one line, which "
+                "starts with + for a new alert, ~ for a new state, or - for an alert that ended. "
+                "With -o json each line is an object.",
+        .examples = "% alert watch severity=critical --interval=5s",
+    },
+    {
+        .name = "why",
+        .run = ctl_alert_why,
+        ARGS(matcher_args),
+        .help = "Explain why an alert was or was not notified.\n\n"
+                "The output shows the alert's route and group, what mutes it, and the last result "
+                "of each integration. If no alert has the labels, it shows how such an alert would "
+                "be routed.\n\n" MATCHER_SYNTAX,
+        .examples = "% alert why DiskFull instance=db1",
+    },
+    {
+        .name = "ack",
+        .run = ctl_alert_ack,
+        FLAGS(alert_ack_flags),
+        ARGS(matcher_args),
+        .help =
+            "Acknowledge firing alerts to stop their repeated notifications.\n\n"
+            "The acknowledgement covers only the alerts that match now. It ends for each alert "
+            "when that alert resolves, or after the server's --alerts.ack-max-age. To remove it, "
+            "pass the printed ID to \"silence expire\".\n\n" MATCHER_SYNTAX,
+        .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
+    },
+};
+
+/* ---- silence ---- */
+
+#define SILENCE_END                                                                                \
+    F(STR, end, "end", 0, NULL,                                                                    \
+      "When the silence ends, as " TIME_SYNTAX ". Takes precedence over --duration.",              \
+      .placeholder = "TIME")
+#define IDS_ONLY F(BOOL, quiet, "quiet", 'q', "false", "Print nothing but the ID of each silence.")
+
+static const struct flag silence_add_flags[] = {
+    F(STR, comment, "comment", 'c', NULL,
+      "Reason for the silence. It is required unless a defaults file sets require-comment to "
+      "false."),
+    F(BOOL, require_comment, "require-comment", 0, "true", "Reject a silence without a comment.",
+      .hidden = true),
+    AUTHOR,
+    F(STR, duration, "duration", 'd', "1h",
+      "How long the silence lasts from its start, such as 90m or 2d.", .placeholder = "DURATION"),
+    F(STR, start, "start", 0, NULL, "When the silence begins. The default is now.",
+      .placeholder = "TIME"),
+    SILENCE_END,
+    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the silence. Repeatable.",
+      .placeholder = "NAME=VALUE"),
+    F(STR, fingerprint, "alert", 0, NULL,
+      "Match all labels of the alert that has this fingerprint, or this unique prefix of one.",
+      .placeholder = "FINGERPRINT"),
+    F(BOOL, preview, "preview", 0, "false",
+      "List the alerts that the silence would mute, without creating it."),
+};
+static const struct command_arg silence_expire_args[] = {
+    ARG(ids, "id", true, "ID of a silence to end."),
+};
+static const struct flag silence_import_flags[] = {
+    F(BOOL, force, "force", 'f', "false",
+      "Ignore the IDs in the input and create every silence as a new one."),
+    F(I64, workers, "worker", 'w', "8", "Number of requests to keep in flight."),
+};
+static const struct command_arg silence_import_args[] = {
+    ARG(import_file, "file", false, "JSON array of silences. The default is standard input."),
+};
+static const struct flag silence_query_flags[] = {
+    F(BOOL, expired, "expired", 0, "false", "List only silences that have ended."),
+    F(GO_DURATION, within_ns, "within", 0, NULL,
+      "List only silences that end within this time from now or, with --expired, ended at most "
+      "this long ago."),
+    F(STR, created_by, "created-by", 0, NULL, "List only silences with this author.",
+      .placeholder = "NAME"),
+    F(STR, id, "id", 0, NULL, "List only the silence with this ID.", .placeholder = "ID"),
+    IDS_ONLY,
+};
+static const struct command_arg silence_query_args[] = {
+    ARG(matchers, "matcher", true, "Label matcher that selects silences."),
+};
+static const struct flag silence_update_flags[] = {
+    F(STR, comment, "comment", 'c', NULL, "New comment."),
+    F(STR, duration, "duration", 'd', NULL, "New length, measured from the start of the silence.",
+      .placeholder = "DURATION"),
+    F(STR, start, "start", 0, NULL, "New start time.", .placeholder = "TIME"),
+    SILENCE_END,
+    IDS_ONLY,
+};
+static const struct command_arg silence_update_args[] = {
+    ARG(ids, "id", true, "ID of a silence to change."),
+};
+
+static const struct command silence_commands[] = {
+    {
+        .name = "add",
+        .run = ctl_silence_add,
+        FLAGS(silence_add_flags),
+        ARGS(matcher_args),
+        .help = "Create a silence and print its ID.\n\n" MATCHER_SYNTAX,
+        .examples = "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                    "% silence add --preview DiskFull 'instance=~db.*'",
+    },
+    {
+        .name = "expire",
+        .run = ctl_silence_expire,
+        ARGS(silence_expire_args),
+        .help = "End silences immediately.",
+        .examples = "% silence expire 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38\n"
+                    "% silence query -q instance=db1 | xargs % silence expire",
+    },
+    {
+        .name = "import",
+        .run = ctl_silence_import,
+        FLAGS(silence_import_flags),
+        ARGS(silence_import_args),
+        .help = "Create silences from a JSON export.\n\n"
+                "The input has the format that \"silence query -o json\" prints. A silence whose "
+                "ID the server already has is updated.",
+        .examples = "% silence query -o json > silences.json\n"
+                    "% silence import silences.json --alertmanager.url=http://new:9093",
+    },
+    {
+        .name = "query",
+        .run = ctl_silence_query,
+        FLAGS(silence_query_flags),
+        ARGS(silence_query_args),
+        .is_default = true,
+        .help = "List active and pending silences.\n\n" MATCHER_SYNTAX,
+        .examples = "% silence query instance=db1\n"
+                    "% silence query --created-by=ann --within=30m",
+    },
+    {
+        .name = "update",
+        .run = ctl_silence_update,
+        FLAGS(silence_update_flags),
+        ARGS(silence_update_args),
+        .help = "Change the time span or comment of silences.",
+        .examples = "% silence update -d 6h 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38",
+    },
+};
+
+/* ---- cluster ---- */
+
+static const struct flag cluster_watch_flags[] = { POLLING };
+
+static const struct command cluster_commands[] = {
+    {
+        .name = "show",
+        .run = ctl_cluster_show,
+        .is_default = true,
+        .help = "Print the state of the cluster.\n\n"
+                "With -o extended the output also lists the members.",
+        .examples = "% cluster show -o extended",
+    },
+    {
+        .name = "watch",
+        .run = ctl_cluster_watch,
+        FLAGS(cluster_watch_flags),
+        .help = "Follow members as they join and leave.\n\n"
+                "On a terminal the list is redrawn. Otherwise each change is one line, which "
+                "starts with + for a new member, - for a member that left, or ~ for a new cluster "
+                "state. With -o json each line is an object.",
+        .examples = "% cluster watch --interval=1s",
+    },
+};
+
+/* ---- config, check-config ---- */
+
+static const struct flag routes_flags[] = {
+    F(EXISTING_FILE, config_file, "config.file", 0, NULL,
+      "Read the routes from this file, not from the server."),
+};
+static const struct flag routes_test_flags[] = {
+    F(STR, verify_receivers, "verify.receivers", 0, NULL,
+      "Exit with 1 unless the result is exactly this list of receivers.",
+      .placeholder = "NAME,..."),
+    F(BOOL, tree, "tree", 0, "false", "Also draw the branches of the routing tree that match."),
+};
+static const struct command_arg routes_test_args[] = {
+    ARG(matchers, "label", true, "Label of the imaginary alert, as name=value."),
+};
+static const struct command routes_commands[] = {
+    {
+        .name = "show",
+        .run = ctl_routes_show,
+        .is_default = true,
+        .help = "Draw the routing tree.\n\n"
+                "Each line shows the matchers and the receiver of one route.",
+        .examples = "% config routes show --config.file=tocsin.yml",
+    },
+    {
+        .name = "test",
+        .run = ctl_routes_test,
+        FLAGS(routes_test_flags),
+        ARGS(routes_test_args),
+        .help = "Print the receivers that a label set reaches.\n\n"
+                "No alert is sent. Several receivers are separated by commas and appear in the "
+                "order of their routes.",
+        .examples = "% config routes test team=storage severity=critical\n"
+                    "% config routes test --verify.receivers=on-call severity=critical",
+    },
+};
+
+static const struct command_arg diff_args[] = {
+    ARG(import_file, "new-file", false, "Configuration file that you plan to load.",
+        .required = true),
+};
+static const struct command config_commands[] = {
+    {
+        .name = "show",
+        .run = ctl_config_show,
+        .is_default = true,
+        .help = "Print the configuration that the server uses.\n\n"
+                "Secrets are hidden. With -o extended the output includes the server's version and "
+                "start time, and with -o json its whole status.",
+        .examples = "% config show",
+    },
+    {
+        .name = "routes",
+        FLAGS(routes_flags),
+        COMMANDS(routes_commands),
+        .help = "Draw or test the routing tree.\n\n"
+                "These commands use the routes of the server at --alertmanager.url, unless "
+                "--config.file is given.",
+        .examples = "% config routes --config.file=tocsin.yml",
+    },
+    {
+        .name = "diff",
+        .run = ctl_config_diff,
+        ARGS(diff_args),
+        .help = "Show how a new file would route current alerts.\n\n"
+                "The command routes the server's alerts with the running configuration and with "
+                "the file, and lists those whose receivers, grouping or timing differ. It exits "
+                "with 0 if nothing differs, 1 if something does, and 2 after an error.",
+        .examples = "% config diff tocsin.new.yml",
+    },
+};
+
+static const struct command_arg check_config_args[] = {
+    ARG(files, "file", true, "Configuration file. The default is standard input.",
+        .existing = true),
+};
+
+/* ---- template ---- */
+
+static const struct flag render_flags[] = {
+    F(STRS, template_globs, "template.glob", 0, NULL,
+      "Load the template files that match this pattern, in addition to the built-in templates. "
+      "Repeatable.",
+      .required = true, .placeholder = "PATTERN"),
+    F(STR, template_text, "template.text", 0, NULL,
+      "Template source to execute. It can call the loaded templates.", .required = true,
+      .placeholder = "TEXT"),
+    F(ENUM, template_type, "template.type", 0, "text",
+      "With html, values are escaped as they would be in an HTML email.", .choices = "html,text"),
+    F(EXISTING_FILE, template_data, "template.data", 0, NULL,
+      "JSON file with the notification to render, such as the body of a webhook request. A "
+      "built-in sample is the default."),
+};
+static const struct command template_commands[] = {
+    {
+        .name = "render",
+        .run = ctl_template_render,
+        FLAGS(render_flags),
+        .help = "Execute a template and print the result.",
+        .examples = "% template render --template.glob='*.tmpl' --template.text='{{ template "
+                    "\"team.title\" . }}'",
+    },
+};
+
+/* ---- listen ---- */
+
+static const struct flag listen_flags[] = {
+    F(I64, listen_count, "count", 0, "0",
+      "Exit after this many notifications. With 0, run until interrupted."),
+};
+static const struct command_arg listen_args[] = {
+    ARG(listen_address, "address", false, "Address to listen on. The default is 127.0.0.1:5001."),
+};
+
+/* ---- bucket ---- */
+
+#define BUCKET_FLAGS                                                                               \
+    F(EXISTING_FILE, bucket_config_file, "objstore.config-file", 0, NULL,                          \
+      "YAML file, in the format of Thanos, that describes the bucket and its credentials."),       \
+        F(STR, bucket_config, "objstore.config", 0, NULL,                                          \
+          "Inline form of --objstore.config-file.", .placeholder = "YAML")
+
+static const struct flag bucket_ls_flags[] = { BUCKET_FLAGS };
+static const struct flag bucket_mark_flags[] = {
+    BUCKET_FLAGS,
+    F(ENUM, bucket_marker, "marker", 0, "no-compact", "Kind of mark.",
+      .choices = "deletion,no-compact,no-downsample"),
+    F(STR, bucket_details, "details", 0, NULL, "Reason to store in the mark."),
+    F(BOOL, bucket_unmark, "remove", 0, "false", "Remove the mark instead of adding it."),
+};
+static const struct command_arg bucket_mark_args[] = {
+    ARG(ids, "blocks", true, "ULIDs of the blocks.", .required = true),
+};
+static const struct command bucket_commands[] = {
+    {
+        .name = "ls",
+        .run = ctl_bucket_ls,
+        FLAGS(bucket_ls_flags),
+        .is_default = true,
+        .help = "List the blocks in a bucket.",
+        .examples = "% bucket ls --objstore.config-file=bucket.yml",
+    },
+    {
+        .name = "mark",
+        .run = ctl_bucket_mark,
+        FLAGS(bucket_mark_flags),
+        ARGS(bucket_mark_args),
+        .help = "Mark blocks for the compactor to delete or skip.\n\n"
+                "The compactor removes a block with a deletion mark after its --delete-delay. It "
+                "leaves a block with a no-compact mark unchanged and compacts the rest of that "
+                "block's group.",
+        .examples = "% bucket mark --objstore.config-file=bucket.yml --marker=deletion "
+                    "01JB8Z6Q4M7T2W9XK3C5RNVHDE",
+    },
+};
+
+/* ---- top level ---- */
+
+static const struct command commands[] = {
+    {
+        .name = "alert",
+        COMMANDS(alert_commands),
+        .help = "List, post, explain and acknowledge alerts.",
+        .examples = "% alert severity=critical",
+    },
+    {
+        .name = "silence",
+        COMMANDS(silence_commands),
+        .help = "List, create, change and end silences.",
+        .examples = "% silence --within=1h",
+    },
+    {
+        .name = "check-config",
+        .run = ctl_check_config,
+        ARGS(check_config_args),
+        .help =
+            "Validate alerting configuration files.\n\n"
+            "The command loads each file and its notification templates as the server would, and "
+            "prints errors and warnings. A template pattern that matches no file is allowed.",
+        .examples = "% check-config tocsin.yml",
+    },
+    {
+        .name = "cluster",
+        COMMANDS(cluster_commands),
+        .help = "Inspect the cluster and its members.",
+        .examples = "% cluster -o extended",
+    },
+    {
+        .name = "config",
+        COMMANDS(config_commands),
+        .help = "Inspect the configuration and its routes.",
+        .examples = "% config routes",
+    },
+    {
+        .name = "template",
+        COMMANDS(template_commands),
+        .help = "Try out notification templates.",
+        .examples = "% template render --template.glob='*.tmpl' --template.text='{{ .Status }}'",
+    },
+    {
+        .name = "listen",
+        .run = ctl_listen,
+        FLAGS(listen_flags),
+        ARGS(listen_args),
+        .help = "Receive webhook notifications and print them.\n\n"
+                "Use the address as the url of a webhook_configs entry to try out routes and "
+                "grouping. With -o json each line is the body of one request.",
+        .examples = "% listen 127.0.0.1:5001",
+    },
+    {
+        .name = "bucket",
+        COMMANDS(bucket_commands),
+        .help = "List and mark blocks in object storage.",
+        .examples = "% bucket --objstore.config-file=bucket.yml",
+    },
+};
+
+const struct command amtool_program = {
+    FLAGS(global_flags),
+    COMMANDS(commands),
+    .examples = "% --alertmanager.url=http://localhost:9093 alert\n"
+                "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                "% help config routes test",
+};

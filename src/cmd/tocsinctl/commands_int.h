@@ -1,0 +1,33 @@
+/* Macros for the command tables. A flag or argument stores its value in a field of struct ctl_flags. */
+#ifndef TOCSIN_CMD_TOCSINCTL_COMMANDS_INT_H
+#define TOCSIN_CMD_TOCSINCTL_COMMANDS_INT_H
+
+#include "cmd/tocsinctl/ctl.h"
+
+#define F(kind_, field, name_, letter_, fallback_, help_, ...)                                     \
+    { .name = (name_),                                                                             \
+      .letter = (letter_),                                                                         \
+      .kind = FLAG_##kind_,                                                                        \
+      .offset = offsetof(struct ctl, f.field),                                                     \
+      .fallback = (fallback_),                                                                     \
+      .help = (help_),                                                                             \
+      __VA_ARGS__ }
+#define ARG(field, name_, repeated_, help_, ...)                                                   \
+    { .name = (name_),                                                                             \
+      .help = (help_),                                                                             \
+      .repeated = (repeated_),                                                                     \
+      .offset = offsetof(struct ctl, f.field),                                                     \
+      __VA_ARGS__ }
+
+/* Each of these sets one array of a struct command together with its length. */
+#define FLAGS(table)    .flags = (table), .flags_count = ARRAY_LEN(table)
+#define ARGS(table)     .args = (table), .args_count = ARRAY_LEN(table)
+#define COMMANDS(table) .commands = (table), .commands_count = ARRAY_LEN(table)
+
+/* Flags that several tables contain. */
+#define HTTP_CONFIG                                                                                \
+    F(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                                \
+      "YAML file with the TLS, authentication and proxy settings for requests, in the format of "  \
+      "an http_config section.")
+
+#endif

@@ -1,0 +1,219 @@
+/* amtool check-config and config: files and what a server runs. */
+#include "cmd/tocsinctl/config_int.h"
+#include "cmd/tocsinctl/ctl.h"
+
+#include "dispatch/notify/default_templates.h"
+#include "dispatch/route.h"
+#include "dispatch/route_print.h"
+#include "io/os/env.h"
+#include "io/os/fs_posix.h"
+#include "io/os/zones.h"
+#include "model/template/template.h"
+#include "server/config/template_files.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+/* ---- loading ---- */
+
+static struct config *load_text(struct ctl *c, struct str text, struct config_options options,
+                                struct notices *notices, struct err *err)
+{
+    struct config *config = NULL;
+    options.matcher_mode = c->mode;
+    options.local_zone = zones_get(STR("Local"));
+    options.environment = env_get;
+    return config_load(text, &options, &config, notices, err) ? config : NULL;
+}
+
+struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
+                                    struct notices *notices, struct err *err)
+{
+    struct str text;
+    return ctl_read_file(c, options.path, &text, err) ? load_text(c, text, options, notices, err)
+                                                      : NULL;
+}
+
+/* ---- check-config ---- */
+
+static bool check_templates(const struct config *config, struct err *err)
+{
+    struct template_set *set = default_templates_new();
+    bool ok = true;
+    for (size_t i = 0; ok && i < config->templates.n; i++)
+        ok = template_files_parse(set, fs_posix(), config->templates.v[i], err);
+    template_set_release(set);
+    return ok;
+}
+
+static bool say_result(struct ctl *c, bool ok, const struct err *err)
+{
+    buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : err->text);
+    return ok;
+}
+
+static bool check_one(struct ctl *c, struct str path)
+{
+    struct notices notices;
+    struct err err = { 0 };
+    notices_init(&notices);
+    struct config *config = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
+    buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
+    bool ok = say_result(c, config != NULL, &err);
+    if (config) {
+        buf_printf(&c->out,
+                   "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
+                   "templates\n",
+                   config->route ? " - route\n" : "", config->inhibit_rules_count,
+                   config->receivers_count, config->templates.n);
+        ok = config->templates.n == 0 || say_result(c, check_templates(config, &err), &err);
+    }
+    config_release(config);
+    for (size_t i = 0; i < notices.n; i++) {
+        struct buf line = { 0 };
+        notice_write(&line, &notices.v[i]);
+        const char *kind = notices.v[i].kind == NOTICE_PLACE ? "error" : "warning";
+        fprintf(stderr, "%.*s: %s: %.*s\n", STR_ARG(path), kind, STR_ARG(buf_view(&line)));
+        buf_deinit(&line);
+    }
+    notices_deinit(&notices);
+    buf_byte(&c->out, '\n');
+    return ok;
+}
+
+int ctl_check_config(struct ctl *c)
+{
+    static const struct str standard_input = STR_INIT("/dev/stdin");
+    struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
+    if (c->f.files.n == 0 && isatty(0))
+        return ctl_refuse(c, "Failed to read from standard input");
+    size_t failed = 0;
+    for (size_t i = 0; i < files.n; i++)
+        failed += !check_one(c, files.v[i]);
+    if (failed)
+        return ctl_refuse(c, "failed to validate %zu file(s)", failed);
+    return 0;
+}
+
+/* ---- what a server runs ---- */
+
+int ctl_config_show(struct ctl *c)
+{
+    struct str body, original = STR_EMPTY, v[7] = { 0 };
+    const struct ctl_member members[] = {
+        /* from the second on they are lines of the extended form */
+        { "config.original", .text = &original },
+        { "versionInfo.buildUser", .text = &v[0] },
+        { "versionInfo.goVersion", .text = &v[1] },
+        { "versionInfo.revision", .text = &v[2] },
+        { "versionInfo.version", .text = &v[3] },
+        { "versionInfo.branch", .text = &v[4] },
+        { "versionInfo.buildDate", .text = &v[5] },
+        { "uptime", .text = &v[6] },
+        { 0 },
+    };
+    if (!ctl_status(c, members, &body))
+        return ctl_fail(c);
+    buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
+    buf_byte(&c->out, '\n');
+    for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended"));
+         m++) {
+        const char *dot = strchr(m->path, '.');
+        buf_printf(&c->out, "%s %.*s\n", dot ? dot + 1 : m->path, STR_ARG(*m->text));
+    }
+    return 0;
+}
+
+/* ---- routes ---- */
+
+struct config *ctl_load_running_config(struct ctl *c)
+{
+    struct str original = STR_EMPTY, body;
+    if (!ctl_status(c, (struct ctl_member[]){ { "config.original", .text = &original }, { 0 } },
+                    &body))
+        return NULL;
+    return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
+                     NULL, &c->err);
+}
+
+/* The configuration of --config.file, else of the server. */
+static struct config *load_any(struct ctl *c)
+{
+    c->no_blank_line = true;
+    if (c->f.config_file.n == 0 && c->f.urls.n == 0) {
+        err_set(&c->err, ERR_INVALID,
+                "You have to specify one of --config.file or --alertmanager.url flags.");
+        return NULL;
+    }
+    if (c->f.config_file.n) {
+        if (c->f.urls.n)
+            fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
+        return ctl_load_config_file(
+            c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL,
+            &c->err);
+    }
+    c->no_blank_line = false;
+    return ctl_load_running_config(c);
+}
+
+struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config)
+{
+    if (!config || !(config->route || err_set(&c->err, ERR_INVALID, "no routes provided")))
+        return NULL;
+    return route_tree_new(config->route, &(struct route_env){ 0 }, &c->err);
+}
+
+int ctl_routes_show(struct ctl *c)
+{
+    struct config *config = load_any(c);
+    struct route_tree *t = ctl_routes_of(c, config);
+    int code = t ? 0 : ctl_fail(c);
+    if (t)
+        route_print_tree(&c->out, t);
+    route_tree_release(t);
+    config_release(config);
+    return code;
+}
+
+static bool parse_labels(struct ctl *c, struct labels *out)
+{
+    struct label *v = arena_alloc_array(c->arena, c->f.matchers.n, sizeof *v);
+    for (size_t i = 0; i < c->f.matchers.n; i++) {
+        struct matcher m;
+        if (!matcher_parse(c->arena, c->mode, c->f.matchers.v[i], &m, NULL, &c->err))
+            return err_wrap(&c->err, "Failed to parse labels");
+        v[i] = (struct label){ m.name, m.value };
+        bool equal = m.op == MATCH_EQ;
+        matcher_deinit(&m);
+        if (!equal)
+            return err_set(&c->err, ERR_INVALID, "Labels must be specified as key=value pairs");
+    }
+    *out = labels_normalize(v, c->f.matchers.n);
+    return true;
+}
+
+int ctl_routes_test(struct ctl *c)
+{
+    struct config *config = load_any(c);
+    struct route_tree *t = ctl_routes_of(c, config);
+    struct labels ls;
+    bool ok = t && parse_labels(c, &ls);
+    int code = 0;
+    if (ok) {
+        struct buf receivers = { 0 };
+        if (c->f.tree)
+            route_print_match(&c->out, t, ls);
+        route_print_receivers(&receivers, t, ls);
+        buf_str(&c->out, buf_view(&receivers));
+        buf_byte(&c->out, '\n');
+        if (c->f.verify_receivers.n && !str_eq(c->f.verify_receivers, buf_view(&receivers))) {
+            buf_c(&c->out, "WARNING: Expected receivers did not match resolved receivers.\n");
+            code = 1;
+        }
+        buf_deinit(&receivers);
+    }
+    route_tree_release(t);
+    config_release(config);
+    return ok ? code : ctl_fail(c);
+}

@@ -1,0 +1,464 @@
+/* The frame of every verb: command line, defaults from amtool's configuration files, features, output, exit code. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/log.h"
+#include "base/utf8.h"
+#include "base/version.h"
+#include "base/yaml/doc.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/systemd.h"
+#include "promql/promql.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#define INPUT_BYTES_MAX ((size_t)256 << 20)
+
+/* ---- defaults from configuration files: the first that has a key wins ---- */
+
+/* Upstream's two places, then those where Debian's package of amtool has them. */
+#define DEFAULTS_FILES 4
+struct defaults {
+    struct yaml_doc docs[DEFAULTS_FILES];
+    size_t count;
+};
+
+static bool holds_texts(const struct yaml_node *root, struct err *err)
+{
+    if (!root || root->kind == YAML_NULL)
+        return true;
+    if (root->kind != YAML_MAPPING)
+        return err_set(err, ERR_INVALID, "expected names of flags with their values");
+    for (size_t i = 0; i < root->n; i++)
+        if (root->pairs[i].value->kind == YAML_SEQUENCE ||
+            root->pairs[i].value->kind == YAML_MAPPING)
+            return err_set(err, ERR_INVALID, "%.*s: expected a single value",
+                           STR_ARG(root->pairs[i].key->text));
+    return true;
+}
+
+static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
+{
+    if (access(arena_cstr(c->arena, path), F_OK) != 0)
+        return true;
+    struct str text;
+    struct yaml_doc *doc = &d->docs[d->count++];
+    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) &&
+              holds_texts(doc->root, &c->err);
+    return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
+}
+
+static bool default_for(void *arg, struct str name, struct str *value)
+{
+    struct defaults *d = arg;
+    for (size_t i = 0; i < d->count; i++) {
+        const struct yaml_node *root = d->docs[i].root, *node = yaml_get(root, name);
+        if (!node && str_eq(name, STR("require-comment")))
+            node = yaml_get(root, STR("comment_required"));
+        if (node) {
+            *value = node->kind == YAML_NULL ? STR("") : node->text;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool open_defaults(struct defaults *d, struct ctl *c)
+{
+    const char *home = getenv("HOME");
+    const struct str paths[DEFAULTS_FILES] = {
+        arena_printf(c->arena, "%s/.config/amtool/config.yml", home ? home : ""),
+        STR("/etc/amtool/config.yml"),
+        arena_printf(c->arena, "%s/.config/prometheus/amtool.yml", home ? home : ""),
+        STR("/etc/prometheus/amtool.yml"),
+    };
+    bool ok = true;
+    for (size_t i = 0; ok && i < ARRAY_LEN(paths); i++)
+        ok = load_defaults(d, c, paths[i]);
+    return ok;
+}
+
+/* ---- shared by verbs ---- */
+
+int ctl_fail(struct ctl *c)
+{
+    ASSERT(c->err.code != ERR_NONE);
+    return 1;
+}
+
+int ctl_fail_in(struct ctl *c, const char *what)
+{
+    err_wrap(&c->err, "%s", what);
+    return ctl_fail(c);
+}
+
+int ctl_refuse(struct ctl *c, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&c->err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    return 1;
+}
+
+/* The two largest units of what lies between. */
+static void write_relative(struct buf *out, struct wire_time t)
+{
+    int64_t s = (wire_time_to_ms(t) - wire_time_to_ms(clock_wall())) / 1000;
+    int64_t left = s < 0 ? -s : s;
+    static const struct {
+        int64_t seconds;
+        char unit;
+    } units[] = { { 86400, 'd' }, { 3600, 'h' }, { 60, 'm' }, { 1, 's' } };
+    size_t i = 0;
+    while (i + 1 < ARRAY_LEN(units) && left < units[i].seconds)
+        i++;
+    if (s > 0)
+        buf_c(out, "in ");
+    buf_printf(out, "%lld%c", (long long)(left / units[i].seconds), units[i].unit);
+    left %= units[i].seconds;
+    if (i + 1 < ARRAY_LEN(units) && left >= units[i + 1].seconds)
+        buf_printf(out, "%lld%c", (long long)(left / units[i + 1].seconds), units[i + 1].unit);
+    if (s <= 0)
+        buf_c(out, " ago");
+}
+
+#define COLUMNS_IF_UNKNOWN 80
+
+size_t ctl_terminal_columns(const struct ctl *c)
+{
+    struct winsize size = { 0 };
+    if (!isatty(1) || !str_eq(c->f.output, STR("simple")))
+        return 0;
+    return ioctl(1, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : COLUMNS_IF_UNKNOWN;
+}
+
+void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at)
+{
+    bool unasked = str_eq(c->f.date_format, STR(CTL_DATE_FORMAT)) && ctl_terminal_columns(c);
+    if (unasked || str_eq(c->f.date_format, STR("relative")))
+        write_relative(out, at->t);
+    else
+        go_time_format(out, c->f.date_format, at);
+}
+
+void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at)
+{
+    struct buf b = { 0 };
+    ctl_write_date(c, &b, at);
+    ctl_table_take(t, &b);
+}
+
+void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t)
+{
+    jw_key(w, key);
+    buf_byte(w->out, '"');
+    go_time_format(w->out, STR("2006-01-02T15:04:05.000Z07:00"), t);
+    buf_byte(w->out, '"');
+    w->need_comma = true;
+}
+
+struct str_list ctl_matcher_texts(struct ctl *c)
+{
+    struct str_list texts = c->f.matchers;
+    struct matcher m;
+    struct err ignored = { 0 };
+    if (texts.n == 0)
+        return texts;
+    if (matcher_parse(c->arena, c->mode, texts.v[0], &m, NULL, &ignored)) {
+        matcher_deinit(&m);
+        return texts;
+    }
+    struct buf name = { 0 };
+    buf_c(&name, "alertname=");
+    go_quote(&name, texts.v[0]);
+    struct str *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
+    memcpy(v, texts.v, texts.n * sizeof *v);
+    v[0] = arena_str_take(c->arena, &name);
+    return (struct str_list){ .v = v, .n = texts.n };
+}
+
+/* What the fallback parser has to say, as a log line. */
+static void say_notice(struct str input, const struct matcher_notice *n)
+{
+    if (!n->classic_used && !n->disagreement)
+        return;
+    struct buf line = { 0 };
+    buf_c(&line, "level=WARN msg=");
+    go_quote(&line, n->disagreement ? STR("The classic and the UTF-8 matcher syntax read this "
+                                          "input differently; using the classic meaning")
+                                    : STR("Only the classic matcher syntax accepts this input, so "
+                                          "it would be rejected with "
+                                          "--enable-feature=utf8-strict-mode. Put each value in "
+                                          "double quotes and write each backslash twice."));
+    buf_c(&line, " input=");
+    go_quote(&line, input);
+    if (n->suggestion.n) {
+        buf_c(&line, " suggestion=");
+        go_quote(&line, n->suggestion);
+    }
+    buf_byte(&line, '\n');
+    fwrite(line.p, 1, line.n, stderr);
+    buf_deinit(&line);
+}
+
+bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out)
+{
+    *out = (struct matchers){ .v = arena_alloc_array(c->arena, texts.n, sizeof *out->v) };
+    for (size_t i = 0; i < texts.n; i++) {
+        struct matcher_notice notice = { 0 };
+        if (!matcher_parse(c->arena, c->mode, texts.v[i], &out->v[i], &notice, &c->err)) {
+            matchers_deinit(out);
+            return false;
+        }
+        out->n++;
+        say_notice(texts.v[i], &notice);
+    }
+    return true;
+}
+
+bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, struct labels *out)
+{
+    struct matchers ms;
+    if (!ctl_parse_matchers(c, texts, &ms))
+        return false;
+    struct label *v = arena_alloc_array(c->arena, ms.n, sizeof *v);
+    bool ok = true;
+    for (size_t i = 0; i < ms.n && ok; i++) {
+        v[i] = (struct label){ ms.v[i].name, ms.v[i].value };
+        ok = ms.v[i].op == MATCH_EQ || err_set(&c->err, ERR_INVALID, "%s", error);
+    }
+    size_t n = ms.n;
+    matchers_deinit(&ms);
+    *out = (struct labels){ v, n };
+    return ok;
+}
+
+bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out)
+{
+    struct label *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
+    for (size_t i = 0; i < texts.n; i++) {
+        struct str text = texts.v[i];
+        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':'),
+               at = equals < colon ? equals : colon;
+        if (at == STR_NPOS)
+            return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
+        v[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
+    }
+    *out = (struct labels){ v, texts.n };
+    return true;
+}
+
+bool ctl_parse_time(struct str s, struct go_time *t, struct err *err)
+{
+    return go_time_parse(GO_TIME_RFC3339, s, t, err);
+}
+
+static bool read_standard_input(struct buf *out, struct err *err)
+{
+    char piece[65536];
+    for (;;) {
+        ssize_t n = read(0, piece, sizeof piece);
+        if (n < 0)
+            return err_set(err, ERR_IO, "read /dev/stdin: failed");
+        if (n == 0)
+            return true;
+        if (out->n + (size_t)n > INPUT_BYTES_MAX)
+            return err_set(err, ERR_LIMIT, "read /dev/stdin: more than %zu bytes", INPUT_BYTES_MAX);
+        buf_append(out, piece, (size_t)n);
+    }
+}
+
+bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err)
+{
+    struct buf text = { 0 };
+    bool is_input = str_eq(path, STR("-")) || str_eq(path, STR("/dev/stdin"));
+    bool ok = is_input ? read_standard_input(&text, err)
+                       : fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, &text, err);
+    *out = arena_str_take(c->arena, &text);
+    return ok;
+}
+
+/* ---- the frame ---- */
+
+/* promtool only warns of names that it does not know. */
+static bool read_promql_feature(struct ctl *c, struct str name)
+{
+    unsigned feature = promql_feature(name);
+    c->promql_features |= feature;
+    if (feature || str_eq(name, STR("promql-duration-expr")))
+        return true;
+    if (c->program == &promtool_program)
+        buf_printf(&c->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",
+                   STR_ARG(name));
+    return c->program == &promtool_program;
+}
+
+static bool read_features(struct ctl *c)
+{
+    bool classic = false, utf8 = false;
+    for (size_t i = 0; i < c->f.enable_features.n; i++) {
+        struct str rest = c->f.enable_features.v[i], name;
+        while (rest.n && str_split(&rest, ',', &name)) {
+            if (str_eq(name, STR("classic-mode")))
+                classic = true;
+            else if (str_eq(name, STR("utf8-strict-mode")))
+                utf8 = true;
+            else if (!str_eq(name, STR("alert-names-in-metrics")) &&
+                     !str_eq(name, STR("receiver-name-in-metrics")) &&
+                     !str_eq(name, STR("group-key-in-metrics")) &&
+                     !str_eq(name, STR("auto-gomemlimit")) &&
+                     !str_eq(name, STR("event-recorder")) && !read_promql_feature(c, name))
+                return err_set(&c->err, ERR_INVALID,
+                               "error parsing the feature flag list: unknown option '%.*s' for "
+                               "--enable-feature",
+                               STR_ARG(name));
+        }
+    }
+    if (classic && utf8)
+        return err_set(&c->err, ERR_INVALID,
+                       "error parsing the feature flag list: cannot have both classic and UTF-8 "
+                       "modes enabled");
+    c->mode = classic ? MATCHER_CLASSIC : utf8 ? MATCHER_UTF8 : c->mode;
+    return true;
+}
+
+static void version_block(struct ctl *c)
+{
+    buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION,
+               c->commit);
+    buf_printf(&c->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n",
+               "build user:", "build date:", "go version:", "none",
+               "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
+}
+
+static const char promtool_description[] =
+    "Check, test and query Prometheus configurations, rules and data.\n\n"
+    "This is tocsinctl running under the name promtool. It offers only promtool's commands, and it "
+    "works with both "
+    "tocsin and Prometheus.";
+static const char tocsinctl_description[] =
+    "Command-line client for tocsin.\n\n"
+    "tocsinctl manages the alerts and silences of a running cluster, explains how alerts are "
+    "routed, validates and tests "
+    "configurations and rules, runs PromQL queries, and inspects TSDB directories and buckets. It "
+    "also works with "
+    "Alertmanager and Prometheus. Through a link named amtool or promtool it replaces that program "
+    "in scripts.\n\n"
+    "A YAML file can supply defaults for flags, one line per flag, such as \"alertmanager.url: "
+    "http://localhost:9093\" or "
+    "\"require-comment: false\". The command line takes precedence, then these files in order:\n\n"
+    "  ~/.config/amtool/config.yml\n"
+    "  /etc/amtool/config.yml\n"
+    "  ~/.config/prometheus/amtool.yml\n"
+    "  /etc/prometheus/amtool.yml";
+
+/* The questions of shells, which come before any other argument: true if it was one. */
+static bool answer_shell(struct ctl *c, int argc, char **argv)
+{
+    if (argc < 2)
+        return false;
+    if (strcmp(argv[1], "--completion-bash") == 0)
+        command_line_complete(c->program, argc - 2, argv + 2, &c->out);
+    else if (strcmp(argv[1], "--completion-script-bash") == 0)
+        command_line_completion_script(c->name, false, &c->out);
+    else if (strcmp(argv[1], "--completion-script-zsh") == 0)
+        command_line_completion_script(c->name, true, &c->out);
+    else
+        return false;
+    return true;
+}
+
+static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
+{
+    struct command_line line = {
+        .arena = c->arena, .values = c, .source = default_for, .source_arg = d
+    };
+    c->line = &line;
+    if (answer_shell(c, argc, argv))
+        return 0;
+    if (c->program != &promtool_program && !open_defaults(d, c))
+        return 1;
+    if (!command_line_parse(&line, c->program, argc, argv, &c->err)) {
+        c->misused = true;
+        return 1;
+    }
+    if (line.version) {
+        version_block(c);
+        return 0;
+    }
+    const struct command *leaf = command_line_leaf(&line);
+    const char *description =
+        c->program == &promtool_program ? promtool_description : tocsinctl_description;
+    if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run)
+        return read_features(c) ? leaf->run(c) : 1;
+    command_line_help(&line, c->name, description, &c->out);
+    return 0;
+}
+
+/* amtool's table with promtool's commands behind its own. */
+static const struct command *both_programs(struct arena *a)
+{
+    size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
+    struct command *all = arena_alloc_array(a, own + more, sizeof *all),
+                   *program = ARENA_NEW(a, struct command);
+    memcpy(all, amtool_program.commands, own * sizeof *all);
+    memcpy(all + own, promtool_program.commands, more * sizeof *all);
+    *program = amtool_program;
+    program->commands = all;
+    program->commands_count = own + more;
+    return program;
+}
+
+const char *ctl_name(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    const char *name = slash ? slash + 1 : path;
+    return strcmp(name, "amtool") == 0 || strcmp(name, "promtool") == 0 ||
+                   strcmp(name, "tocsinctl") == 0
+               ? name
+               : NULL;
+}
+
+/* promtool's commands print their errors themselves, bare; what is wrong with the command line is its parser's to say. */
+static void say_error(const struct ctl *c)
+{
+    if (c->program != &promtool_program)
+        fprintf(stderr, "%s: error: %s\n%s", c->name, c->err.text, c->no_blank_line ? "" : "\n");
+    else if (c->misused)
+        fprintf(stderr, "%s: error: %s, try --help\n", c->name, c->err.text);
+    else
+        fprintf(stderr, "%s\n", c->err.text);
+}
+
+int ctl_main(int argc, char **argv, const char *commit)
+{
+    struct arena arena;
+    struct defaults defaults = { .count = 0 };
+    arena_init(&arena, ARENA_NO_LIMIT);
+    service_begin();
+    const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
+    struct ctl c = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
+    bool is_promtool = strcmp(c.name, "promtool") == 0;
+    c.program = is_promtool ? &promtool_program : both_programs(&arena);
+    log_configure(LOG_WARN, LOG_LOGFMT);
+    int code = run_verb(&c, &defaults, argc, argv);
+    ctl_client_free(&c);
+    ctl_progress_erase(&c);
+    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE &&
+        code == 0) { /* a backup of silences on a full disk */
+        err_errno(&c.err, errno, "write /dev/stdout");
+        code = 1;
+    }
+    if (c.err.code != ERR_NONE && code != 0)
+        say_error(&c);
+    buf_deinit(&c.out);
+    for (size_t i = 0; i < defaults.count; i++)
+        yaml_doc_deinit(&defaults.docs[i]);
+    arena_deinit(&arena);
+    return code;
+}

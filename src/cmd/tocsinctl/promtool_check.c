@@ -1,0 +1,273 @@
+/* promtool check config, web-config, healthy and ready. A configuration is read as the server reads it; then the files that it
+ * names are looked at, which a server does only when it needs them. */
+#include "cmd/tocsinctl/promtool_rules_int.h"
+
+#include "base/glob.h"
+#include "cmd/tocsinctl/config_int.h"
+#include "io/http/web_config.h"
+#include "io/net/web_tls.h"
+#include "io/os/fs_posix.h"
+#include "model/duration.h"
+#include "server/config/config.h"
+
+#include <stdio.h>
+
+void promtool_complain(struct ctl *c, const char *fmt, ...)
+{
+    va_list ap;
+    (void)ctl_write(stdout, buf_view(&c->out));
+    buf_reset(&c->out);
+    va_start(ap, fmt);
+    vfprintf(stderr, fmt, ap);
+    va_end(ap);
+}
+
+bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files, struct err *err)
+{
+    struct buf names = { 0 };
+    bool ok = glob_list(fs_posix(), pattern, &names, err);
+    for (struct str rest = arena_str_take(c->arena, &names); rest.n;
+         str_split(&rest, '\0', &files->v[files->n++]))
+        ARENA_RESERVE(c->arena, files->v, files->capacity, files->n + 1);
+    return ok;
+}
+
+struct promtool_lint promtool_read_lint(struct ctl *c, bool of_config)
+{
+    struct promtool_lint lint = { .duplicates = false };
+    struct str rest = c->f.p.lint, option;
+    while (rest.n && str_split(&rest, ',', &option)) {
+        bool all = str_eq(option, STR("all"));
+        if (str_eq(option, STR("none")) && !of_config)
+            continue;
+        if (str_eq(option, STR("none")))
+            return (struct promtool_lint){ .duplicates = false };
+        if (all || str_eq(option, STR("duplicate-rules")))
+            lint.duplicates = true;
+        else if (!of_config || !str_eq(option, STR("too-long-scrape-interval")))
+            buf_printf(&c->out, "WARNING: unknown lint option: %s\n", bind_quote(option).text);
+        if (of_config && (all || str_eq(option, STR("too-long-scrape-interval"))))
+            lint.lookback_ms = c->f.p.lookback_ns / 1000000;
+    }
+    return lint;
+}
+
+/* ---- What a configuration names ---- */
+
+/* Checks the files from which an HTTP client reads its credentials. Each must exist, unless only
+ * syntax is checked, and a certificate file and a key file must be configured together. */
+static bool check_credential_files(const struct ctl *c, const struct http_client_config *http,
+                                   struct err *err)
+{
+    const struct http_tls_config *tls = &http->tls_config;
+    const struct {
+        const char *role;
+        struct str path;
+        const char *missing_partner; /* NULL if the file needs no partner or has it */
+    } files[] = {
+        { "authorization credentials or bearer token",
+          http->authorization ? http->authorization->credentials_file : STR_EMPTY, NULL },
+        { "client cert", tls->cert_file, tls->key_file.n ? NULL : "client key" },
+        { "client key", tls->key_file, tls->cert_file.n ? NULL : "client cert" },
+    };
+
+    struct fs *fs = fs_posix();
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        struct str path = files[i].path;
+        struct fs_stat unused;
+        if (path.n == 0)
+            continue;
+        if (files[i].missing_partner)
+            return err_set(err, ERR_INVALID, "%s file %s specified without %s file", files[i].role,
+                           bind_quote(path).text, files[i].missing_partner);
+        if (!c->f.p.syntax_only && !fs->stat(fs, path, &unused, err))
+            return err_wrap(err, "error checking %s file %s", files[i].role, bind_quote(path).text);
+    }
+    return true;
+}
+
+/* The files of all patterns. One that is no pattern must be there. */
+static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out,
+                            struct err *err)
+{
+    for (size_t i = 0; i < patterns.n; i++) {
+        size_t before = out->n;
+        if (!promtool_glob(c, patterns.v[i], out, err))
+            return false;
+        if (out->n == before && str_find_byte(patterns.v[i], '*') == STR_NPOS)
+            return err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file",
+                           bind_quote(patterns.v[i]).text);
+    }
+    return true;
+}
+
+/* ---- check config ---- */
+
+/* Without the file system only the text itself is read: that tells whose fault an error is. */
+static struct config *load_whole(struct ctl *c, struct str path, struct err *err)
+{
+    struct config *text_alone = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
+    if (!text_alone) {
+        err_wrap(err, "parsing YAML file %.*s", STR_ARG(path));
+        return NULL;
+    }
+    if (c->f.p.syntax_only)
+        return text_alone;
+    config_release(text_alone);
+    struct config *config = ctl_load_config_file(
+        c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL,
+        err);
+    if (!config)
+        err_wrap(err, "error loading scrape configs");
+    return config;
+}
+
+static bool check_parts(struct ctl *c, const struct prometheus_config *p,
+                        struct promtool_files *rule_files, struct err *err)
+{
+    bool syntax_only = c->f.p.syntax_only;
+    if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) ||
+        (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
+        return false;
+    for (size_t i = 0; i < p->jobs_count; i++)
+        if (!check_credential_files(c, &p->jobs[i]->http, err) ||
+            !promtool_check_targets(c, p->jobs[i], err))
+            return false;
+    for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
+        if (!promtool_check_alertmanagers(c, &p->alerting.alertmanagers[i], err))
+            return false;
+    return true;
+}
+
+/* What the check of one configuration file found. All memory is in the command's arena. */
+struct config_report {
+    struct err error;                 /* ERR_NONE if the file is valid */
+    struct promtool_files rule_files; /* empty if only syntax is checked */
+    struct str slow_job;              /* the first job whose series go stale between scrapes */
+    int64_t slow_interval_ms;         /* its scrape interval; 0 if there is no such job */
+};
+
+/* Loads and checks one file. A lookback_ms of 0 disables the search for a slow job. */
+static struct config_report inspect_config(struct ctl *c, struct str path, int64_t lookback_ms)
+{
+    struct config_report report = { 0 };
+    struct config *config = load_whole(c, path, &report.error);
+    if (!config)
+        return report;
+
+    const struct prometheus_config *p = &config->prometheus;
+    if (check_parts(c, p, &report.rule_files, &report.error) && lookback_ms > 0) {
+        size_t i = 0;
+        while (i < p->jobs_count && p->jobs[i]->interval_ms < lookback_ms)
+            i++;
+        if (i < p->jobs_count) {
+            report.slow_job = arena_printf(c->arena, "%.*s", STR_ARG(p->jobs[i]->job_name));
+            report.slow_interval_ms = p->jobs[i]->interval_ms;
+        }
+    }
+    config_release(config);
+    return report;
+}
+
+/* Prints a report in promtool's format, which scripts parse. */
+static void print_config_report(struct ctl *c, struct str path, const struct config_report *report)
+{
+    if (report->error.code != ERR_NONE) {
+        promtool_complain(c, "  FAILED: %s\n", report->error.text);
+        buf_byte(&c->out, '\n');
+        return;
+    }
+
+    if (report->rule_files.n > 0)
+        buf_printf(&c->out, "  SUCCESS: %zu rule files found\n", report->rule_files.n);
+    buf_printf(&c->out, " SUCCESS: %.*s is valid prometheus config file syntax\n\n", STR_ARG(path));
+
+    if (report->slow_interval_ms > 0) {
+        struct buf interval = { 0 };
+        duration_write(&interval, report->slow_interval_ms);
+        promtool_complain(c,
+                          "  FAILED: too long scrape interval found, data point will be marked as "
+                          "stale - job: %.*s, interval: %s\n",
+                          STR_ARG(report->slow_job), interval.p);
+        buf_deinit(&interval);
+    }
+}
+
+int promtool_check_config(struct ctl *c)
+{
+    struct promtool_lint lint = promtool_read_lint(c, true);
+    struct promtool_verdict verdict = { .failed = false };
+    int64_t lookback_ms = c->f.p.syntax_only ? 0 : lint.lookback_ms;
+
+    for (size_t i = 0; i < c->f.files.n; i++) {
+        struct str path = c->f.files.v[i];
+        buf_printf(&c->out, "Checking %.*s\n", STR_ARG(path));
+        struct config_report report = inspect_config(c, path, lookback_ms);
+        print_config_report(c, path, &report);
+
+        bool invalid = report.error.code != ERR_NONE;
+        verdict.errors |= invalid;
+        verdict.failed |= invalid || report.slow_interval_ms > 0;
+        if (!invalid) {
+            struct str_list rule_files = { report.rule_files.v, report.rule_files.n };
+            promtool_check_rule_files(c, rule_files, lint.duplicates, &verdict);
+        }
+    }
+    return promtool_code(c, &verdict);
+}
+
+/* ---- check web-config ---- */
+
+static bool check_web_file(struct ctl *c, struct str path, struct err *err)
+{
+    struct str text;
+    struct web_config web = { 0 };
+    if (!ctl_read_file(c, path, &text, err) ||
+        !web_config_parse(c->arena, text, fs_dir_of(path), NULL, &web, err))
+        return false;
+    struct tls_server *tls = web.tls_enabled ? web_tls_load(fs_posix(), &web.tls, err) : NULL;
+    tls_server_release(tls);
+    return tls || !web.tls_enabled;
+}
+
+int promtool_check_web_config(struct ctl *c)
+{
+    int code = 0;
+    for (size_t i = 0; i < c->f.files.n; i++) {
+        struct err err = { 0 };
+        bool ok = check_web_file(c, c->f.files.v[i], &err);
+        promtool_complain(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]),
+                          ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
+        code |= !ok;
+    }
+    return code;
+}
+
+/* ---- check healthy, check ready ---- */
+
+static int check_server(struct ctl *c, const char *path)
+{
+    struct ctl_answer answer;
+    bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) &&
+                     !command_line_given(c->line, STR("url"));
+    struct str server = as_amtool ? c->f.urls.v[0] : c->f.p.server;
+    c->f.timeout_ns = INT64_C(10000000000);
+    if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &answer))
+        return ctl_fail(c);
+    if (answer.status != 200)
+        return ctl_refuse(c, "check failed: URL=%.*s, status=%d",
+                          STR_ARG(ctl_server_url(c, server)), answer.status);
+    promtool_complain(c, "  SUCCESS:  %.*s\n", STR_ARG(answer.body));
+    return 0;
+}
+
+int promtool_check_healthy(struct ctl *c)
+{
+    return check_server(c, "/-/healthy");
+}
+
+int promtool_check_ready(struct ctl *c)
+{
+    return check_server(c, "/-/ready");
+}

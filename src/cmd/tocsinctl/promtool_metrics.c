@@ -1,0 +1,243 @@
+/* promtool check metrics: what a page of metrics could say better, and how many series each metric makes.
+ * Upstream: client_golang prometheus/testutil/promlint; prometheus cmd/promtool/main.go. */
+#include "cmd/tocsinctl/promtool_int.h"
+
+#include "base/map.h"
+#include "base/mem.h"
+#include "cmd/tocsinctl/promtool_exposition_int.h"
+
+#define COLUMN_GAP 4
+
+/* ---- lint ---- */
+
+struct problem {
+    struct str metric, text;
+};
+struct problems {
+    struct arena *arena;
+    struct problem *v;
+    size_t n, capacity;
+};
+static void PRINTF_LIKE(3, 4)
+    blame(struct problems *p, const struct page_family *f, const char *fmt, ...)
+{
+    ARENA_RESERVE(p->arena, p->v, p->capacity, p->n + 1);
+    va_list ap;
+    va_start(ap, fmt);
+    p->v[p->n++] = (struct problem){ f->name, arena_vprintf(p->arena, fmt, ap) };
+    va_end(ap);
+}
+
+static const struct unit {
+    struct str name, base;
+} units[] = {
+#define UNIT(name_, base_) { STR_INIT(name_), STR_INIT(base_) }
+    UNIT("amperes", "amperes"),    UNIT("bytes", "bytes"),     UNIT("celsius", "celsius"),
+    UNIT("grams", "grams"),        UNIT("joules", "joules"),   UNIT("kelvin", "kelvin"),
+    UNIT("meters", "meters"),      UNIT("metres", "metres"),   UNIT("seconds", "seconds"),
+    UNIT("volts", "volts"),        UNIT("minutes", "seconds"), UNIT("hours", "seconds"),
+    UNIT("days", "seconds"),       UNIT("weeks", "seconds"),   UNIT("kelvins", "kelvin"),
+    UNIT("fahrenheit", "celsius"), UNIT("rankine", "celsius"), UNIT("inches", "meters"),
+    UNIT("yards", "meters"),       UNIT("miles", "meters"),    UNIT("bits", "bytes"),
+    UNIT("pounds", "grams"),       UNIT("calories", "joules"), UNIT("ounces", "grams"),
+};
+static const struct str prefixes[] = {
+    STR_INIT(""),      STR_INIT("pico"), STR_INIT("nano"), STR_INIT("micro"), STR_INIT("milli"),
+    STR_INIT("centi"), STR_INIT("deci"), STR_INIT("deca"), STR_INIT("hecto"), STR_INIT("kilo"),
+    STR_INIT("kibi"),  STR_INIT("mega"), STR_INIT("mibi"), STR_INIT("giga"),  STR_INIT("gibi"),
+    STR_INIT("tera"),  STR_INIT("tebi"), STR_INIT("peta"), STR_INIT("pebi"),
+};
+static const struct str abbreviations[] = {
+    STR_INIT("s"),  STR_INIT("ms"), STR_INIT("us"), STR_INIT("ns"), STR_INIT("sec"),
+    STR_INIT("b"),  STR_INIT("kb"), STR_INIT("mb"), STR_INIT("gb"), STR_INIT("tb"),
+    STR_INIT("pb"), STR_INIT("m"),  STR_INIT("h"),  STR_INIT("d"),
+};
+
+static const struct unit *find_unit(struct str word)
+{
+    for (size_t p = 0; p < ARRAY_LEN(prefixes); p++)
+        for (size_t i = 0; str_starts(word, prefixes[p]) && i < ARRAY_LEN(units); i++)
+            if (str_eq(str_from(word, prefixes[p].n), units[i].name))
+                return &units[i];
+    return NULL;
+}
+
+static void lint_units(struct problems *p, const struct page_family *f)
+{
+    struct str rest = f->name, word;
+    const struct unit *unit = NULL;
+    while (rest.n && str_split(&rest, '_', &word) && !(unit = find_unit(word)))
+        ;
+    if (unit && !str_eq(word, unit->base))
+        blame(p, f, "is measured in %.*s; convert it to %.*s", STR_ARG(word), STR_ARG(unit->base));
+}
+
+/* Between underscores or at the end, without case. */
+static bool has_word(struct str name, struct str word)
+{
+    for (size_t at = 0; at + 1 + word.n <= name.n; at++)
+        if (name.p[at] == '_' && str_eq_nocase(str_sub(name, at + 1, word.n), word) &&
+            (at + 1 + word.n == name.n || name.p[at + 1 + word.n] == '_'))
+            return true;
+    return false;
+}
+
+static bool is_camel_case(struct str s)
+{
+    for (size_t i = 1; i < s.n; i++)
+        if (s.p[i - 1] >= 'a' && s.p[i - 1] <= 'z' && s.p[i] >= 'A' && s.p[i] <= 'Z')
+            return true;
+    return false;
+}
+
+static void lint_name(struct problems *p, const struct page_family *f)
+{
+    bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM,
+         summary = f->type == EXPFMT_SUMMARY;
+    bool total = str_ends(f->name, STR("_total")), typed = f->type != EXPFMT_UNKNOWN;
+    if (counter && !total)
+        blame(p, f, "is a counter, but its name does not end in _total");
+    if (typed && !counter && total)
+        blame(p, f, "ends in _total, which is reserved for counters");
+    if (typed && !histogram && str_ends(f->name, STR("_bucket")))
+        blame(p, f, "ends in _bucket, which is reserved for histograms");
+    if (typed && !histogram && !summary && str_ends(f->name, STR("_count")))
+        blame(p, f, "ends in _count, which is reserved for histograms and summaries");
+    if (typed && !histogram && !summary && str_ends(f->name, STR("_sum")))
+        blame(p, f, "ends in _sum, which is reserved for histograms and summaries");
+    if (typed && has_word(f->name, expfmt_type_text(f->type)))
+        blame(p, f, "repeats its type (%.*s) in its name", STR_ARG(expfmt_type_text(f->type)));
+    if (str_find_byte(f->name, ':') != STR_NPOS)
+        blame(p, f, "contains a colon, which is reserved for recording rules");
+    if (is_camel_case(f->name))
+        blame(p, f, "has a camelCase name; separate words with underscores");
+    for (size_t i = 0; i < ARRAY_LEN(abbreviations); i++)
+        if (has_word(f->name, abbreviations[i]))
+            blame(p, f, "abbreviates a unit; spell the unit out");
+}
+
+static void lint_labels(struct problems *p, const struct page_family *f)
+{
+    for (const struct page_metric *m = f->metrics; m; m = m->next)
+        for (size_t k = 0; k < m->labels.n; k++) {
+            struct str name = m->labels.v[k].name;
+            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM &&
+                str_eq(name, STR("le")))
+                blame(p, f, "has the label le, which is reserved for histograms");
+            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY &&
+                str_eq(name, STR("quantile")))
+                blame(p, f, "has the label quantile, which is reserved for summaries");
+            if (is_camel_case(name))
+                blame(p, f, "has a camelCase label; separate words with underscores");
+        }
+}
+
+static void lint_duplicates(struct problems *p, const struct page_family *f)
+{
+    struct map seen = { 0 };
+    for (const struct page_metric *m = f->metrics; m; m = m->next) {
+        struct buf key = { 0 };
+        labels_write(&key, m->labels);
+        if (map_put(&seen, arena_str_take(p->arena, &key), p))
+            blame(p, f, "has two series with the same labels");
+    }
+    map_deinit(&seen);
+}
+
+static int problem_cmp(const void *a, const void *b)
+{
+    const struct problem *x = a, *y = b;
+    int order = str_cmp(x->metric, y->metric);
+    return order ? order : str_cmp(x->text, y->text);
+}
+
+static size_t lint(struct ctl *c, const struct page_family *page)
+{
+    struct problems p = { .arena = c->arena };
+    for (const struct page_family *f = page; f; f = f->next) {
+        if (!f->has_help)
+            blame(&p, f, "has no HELP line");
+        lint_units(&p, f);
+        lint_name(&p, f);
+        lint_labels(&p, f);
+        lint_duplicates(&p, f);
+    }
+    mem_sort(p.v, p.n, sizeof *p.v, problem_cmp);
+    for (size_t i = 0; i < p.n; i++)
+        promtool_complain(c, "%.*s %.*s\n", STR_ARG(p.v[i].metric), STR_ARG(p.v[i].text));
+    return p.n;
+}
+
+/* ---- cardinality ---- */
+
+struct row {
+    struct str name;
+    size_t series, number;
+};
+
+static int row_cmp(const void *a, const void *b)
+{
+    const struct row *x = a, *y = b;
+    if (x->series != y->series)
+        return x->series > y->series ? -1 : 1;
+    return x->number < y->number ? -1 : 1;
+}
+
+static void add_row(struct ctl_table *t, struct str metric, struct str series, struct str share)
+{
+    ctl_table_cell(t, metric);
+    ctl_table_cell(t, series);
+    ctl_table_cell(t, share);
+}
+
+static void write_cardinality(struct ctl *c, const struct page_family *page)
+{
+    size_t families = 0, n = 0, total = 0;
+    for (const struct page_family *f = page; f; f = f->next)
+        families++;
+    struct row *rows = arena_alloc_array(c->arena, families, sizeof *rows);
+    for (const struct page_family *f = page; f; f = f->next) {
+        bool compound = f->type == EXPFMT_TYPE_HISTOGRAM || f->type == EXPFMT_SUMMARY;
+        rows[n] =
+            (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1),
+                          n };
+        total += rows[n++].series;
+    }
+    mem_sort(rows, n, sizeof *rows, row_cmp);
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, 3);
+    add_row(&t, STR("Metric"), STR("Cardinality"), STR("Percentage"));
+    for (size_t i = 0; i < n; i++)
+        add_row(&t, rows[i].name, arena_printf(c->arena, "%zu", rows[i].series),
+                arena_printf(c->arena, "%.2f%%", (double)rows[i].series / (double)total * 100));
+    add_row(&t, STR("Total"), arena_printf(c->arena, "%zu", total), STR("100%"));
+    ctl_table_write_plain(&t, COLUMN_GAP, 0, t.columns, &c->out);
+}
+
+/* ---- the verb ---- */
+
+int promtool_check_metrics(struct ctl *c)
+{
+    bool lints = !str_eq(c->f.p.lint, STR("none"));
+    struct page_family *page;
+    struct str text;
+    struct err err = { 0 };
+    if (!lints && !c->f.extended) {
+        promtool_complain(
+            c,
+            "error: at least one of --extended or linting must be enabled\n"
+            "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
+        return 1;
+    }
+    if (!ctl_read_file(c, STR("-"), &text, &err) || !page_read(c->arena, text, &page, &err)) {
+        promtool_complain(c, "%s %s\n",
+                          lints ? "error while linting:"
+                                : "error while parsing text to metric families:",
+                          err.text);
+        return 1;
+    }
+    size_t problems = lints ? lint(c, page) : 0;
+    if (c->f.extended)
+        write_cardinality(c, page);
+    return problems ? PROMTOOL_LINT_CODE : 0;
+}

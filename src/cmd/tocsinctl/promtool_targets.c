@@ -1,0 +1,252 @@
+/* Targets that a configuration names itself or that discovery finds: `check config` asks whether they can be targets at all,
+ * `check service-discovery` shows what relabeling makes of them. */
+#include "cmd/tocsinctl/promtool_rules_int.h"
+
+#include "cmd/tocsinctl/config_int.h"
+#include "discovery/discovery.h"
+#include "discovery/target_address.h"
+#include "discovery/target_list.h"
+#include "io/os/fs_posix.h"
+#include "io/os/loop.h"
+#include "scrape/target.h"
+#include "server/config/config.h"
+
+#define FILE_BYTES_MAX ((size_t)64 << 20)
+
+/* ---- what is named ---- */
+
+static struct target_group group_of(struct arena *a, const struct static_config *s)
+{
+    struct labels *targets = arena_alloc_array(a, s->targets.n, sizeof *targets);
+    for (size_t i = 0; i < s->targets.n; i++) {
+        struct label *address = ARENA_NEW(a, struct label);
+        *address = (struct label){ STR("__address__"), s->targets.v[i] };
+        targets[i] = (struct labels){ address, s->targets.v[i].n > 0 };
+    }
+    return (struct target_group){ .labels = s->labels,
+                                  .targets = targets,
+                                  .targets_count = s->targets.n };
+}
+
+/* Who is to be asked whether a target can be one. */
+struct consumer {
+    const struct scrape_config *job; /* or */
+    const struct alertmanager_config *alertmanager;
+};
+
+static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *am,
+                               struct labels target, struct labels group, struct err *err)
+{
+    struct label *v = arena_alloc_array(c->arena, target.n + group.n + 1, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < group.n; i++)
+        v[n++] = group.v[i];
+    v[n++] = (struct label){ STR("__scheme__"), am->scheme };
+    for (size_t i = 0; i < target.n; i++)
+        v[n++] = target.v[i];
+    struct labels labels = labels_normalize(v, n);
+    return !relabel_apply(am->relabel, am->relabel_count, labels, c->arena, &labels) ||
+           target_address_check(labels_get(labels, STR("__address__")), err);
+}
+
+static bool check_job_target(struct ctl *c, const struct scrape_config *job,
+                             const struct target_group *group, size_t i, struct err *err)
+{
+    struct labels labels;
+    bool dropped;
+    return target_labels(job, target_discovered(job, group, i, c->arena), c->arena, &labels,
+                         &dropped, err);
+}
+
+static bool check_groups(struct ctl *c, struct consumer who, const struct static_config *v,
+                         size_t n, struct err *err)
+{
+    for (size_t i = 0; i < n; i++) {
+        const struct target_group group = group_of(c->arena, &v[i]);
+        for (size_t k = 0; k < group.targets_count; k++) {
+            if (who.alertmanager &&
+                !check_alertmanager(c, who.alertmanager, group.targets[k], group.labels, err))
+                return false;
+            if (who.job && !check_job_target(c, who.job, &group, k, err))
+                return err_wrap(err, "instance %zu in group %zu", k, i);
+        }
+    }
+    return true;
+}
+
+static bool read_list(struct ctl *c, struct str path, struct target_list *out, struct err *err)
+{
+    struct buf text = { 0 };
+    bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
+    bool ok = fs_read_file(fs_posix(), path, FILE_BYTES_MAX, &text, err);
+    struct str kept = arena_str_take(c->arena, &text);
+    return ok && (json ? target_list_read_json(c->arena, kept, out, err)
+                       : target_list_read_yaml(c->arena, kept, out, err));
+}
+
+/* The files of a pattern. `where` is for the warning that there are none. */
+static bool check_lists(struct ctl *c, struct str pattern, struct consumer who, const char *where,
+                        struct err *err)
+{
+    struct promtool_files files = { 0 };
+    bool ok = promtool_glob(c, pattern, &files, err);
+    if (ok && files.n == 0)
+        buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n",
+                   bind_quote(pattern).text, where);
+    for (size_t i = 0; ok && i < files.n; i++) {
+        struct target_list list = { 0 };
+        ok = read_list(c, files.v[i], &list, err) ||
+             err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
+        ok = ok && check_groups(c, who, list.v, list.n, err);
+    }
+    return ok;
+}
+
+static bool check_named(struct ctl *c, const struct discovery_configs *d, struct consumer who,
+                        const char *where, struct err *err)
+{
+    struct str_list lists = discovery_configs_lists(d, c->arena);
+    for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
+        if (!check_lists(c, lists.v[i], who, where, err))
+            return false;
+    return check_groups(c, who, d->statics, d->statics_count, err);
+}
+
+bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err)
+{
+    struct str where = arena_printf(c->arena, "scrape job %s", bind_quote(job->job_name).text);
+    return check_named(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
+}
+
+bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
+                                  struct err *err)
+{
+    return check_named(c, &am->discovery, (struct consumer){ .alertmanager = am },
+                       "alertmanager config", err);
+}
+
+/* ---- what is found ---- */
+
+struct search {
+    struct loop *loop;
+    const struct target_set *found;
+    bool settled; /* nothing will change any more */
+};
+
+static void updated(void *arg, struct str consumer, const struct target_set *set)
+{
+    struct search *s = arg;
+    (void)consumer;
+    target_set_release(s->found);
+    s->found = set;
+    if (s->settled && set->groups_count)
+        loop_stop(s->loop);
+}
+
+static void give_up(void *arg)
+{
+    loop_stop(arg);
+}
+
+static bool only_statics(const struct discovery_configs *d)
+{
+    for (size_t i = 0; i < DISCOVERY_KINDS_MAX; i++)
+        if (d->kinds[i].n)
+            return false;
+    return true;
+}
+
+static const struct target_set *find_targets(struct ctl *c, const struct scrape_config *job)
+{
+    struct search s = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
+    const struct discovery_options options = { .loop = s.loop,
+                                               .fs = fs_posix(),
+                                               .user_agent = STR("Prometheus/3.14.0"),
+                                               .purpose = "scrape",
+                                               .settle_ms = 100,
+                                               .updated = updated,
+                                               .arg = &s };
+    const struct discovery_consumer consumer = { .name = job->job_name,
+                                                 .configs = &job->discovery };
+    struct loop_timer timer = { .fire = give_up, .arg = s.loop };
+    struct discovery *d = discovery_new(&options);
+    loop_timer_in(s.loop, &timer, c->f.p.wait_ns / 1000000);
+    discovery_apply(d, &consumer, 1);
+    loop_run(s.loop);
+    loop_timer_stop(s.loop, &timer);
+    discovery_free(d);
+    loop_free(s.loop);
+    return s.found;
+}
+
+static void write_labels(struct buf *out, const char *key, struct labels ls)
+{
+    struct json_writer w;
+    json_writer_init(&w, out);
+    buf_printf(out, "    \"%s\": {", key);
+    for (size_t i = 0; i < ls.n; i++) {
+        buf_c(out, i ? ",\n      " : "\n      ");
+        jw_str(&w, ls.v[i].name);
+        buf_c(out, ": ");
+        w.need_comma = false;
+        jw_str(&w, ls.v[i].value);
+        w.need_comma = false;
+    }
+    buf_c(out, ls.n ? "\n    }" : "}");
+}
+
+static void write_target(struct ctl *c, const struct scrape_config *job,
+                         const struct target_group *group, size_t i, bool first)
+{
+    struct labels discovered = target_discovered(job, group, i, c->arena), labels = { 0 };
+    struct err err = { 0 };
+    bool dropped = false, ok = target_labels(job, discovered, c->arena, &labels, &dropped, &err);
+    buf_c(&c->out, first ? "\n  {\n" : ",\n  {\n");
+    write_labels(&c->out, "discoveredLabels", discovered);
+    buf_c(&c->out, ",\n");
+    write_labels(&c->out, "labels", ok && !dropped ? labels : (struct labels){ 0 });
+    if (!ok)
+        buf_printf(&c->out, ",\n    \"error\": %s", bind_quote(err_text(&err)).text);
+    buf_c(&c->out, "\n  }");
+}
+
+static int show_targets(struct ctl *c, const struct scrape_config *job)
+{
+    const struct target_set *found = find_targets(c, job);
+    bool first = true;
+    buf_byte(&c->out, '[');
+    for (size_t i = 0; found && i < found->groups_count; i++)
+        for (size_t k = 0; k < found->groups[i]->targets_count; k++, first = false)
+            write_target(c, job, found->groups[i], k, first);
+    buf_c(&c->out, first ? "]" : "\n]");
+    target_set_release(found);
+    return 0;
+}
+
+int promtool_check_sd(struct ctl *c)
+{
+    struct err err = { 0 };
+    const struct config_options options = { .path = c->f.config_file,
+                                            .fs = fs_posix(),
+                                            .tsdb_path_given = true };
+    struct config *config = ctl_load_config_file(c, options, NULL, &err);
+    int code = 1;
+    if (!config) {
+        promtool_complain(c, "Cannot load config parsing YAML file %.*s: %s\n",
+                          STR_ARG(c->f.config_file), err.text);
+        return 1;
+    }
+    const struct prometheus_config *p = &config->prometheus;
+    const struct scrape_config *job = NULL;
+    for (size_t i = 0; i < p->jobs_count && !job; i++)
+        job = str_eq(p->jobs[i]->job_name, c->f.p.job) ? p->jobs[i] : NULL;
+    if (job) {
+        code = show_targets(c, job);
+    } else {
+        promtool_complain(c, "Job %.*s not found. Select one of:\n", STR_ARG(c->f.p.job));
+        for (size_t i = 0; i < p->jobs_count; i++)
+            promtool_complain(c, "\t%.*s\n", STR_ARG(p->jobs[i]->job_name));
+    }
+    config_release(config);
+    return code;
+}

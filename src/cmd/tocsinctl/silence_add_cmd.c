@@ -1,0 +1,210 @@
+/* The subcommands `silence add` and `alert ack`. Both select alerts by matchers or by --alert. */
+#include "cmd/tocsinctl/alerts_int.h"
+#include "cmd/tocsinctl/silences_int.h"
+
+#include "io/os/clock_io.h"
+#include "model/matcher_json.h"
+#include "silence/ack.h"
+
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+struct new_silence {
+    struct matchers matchers;
+    struct labels annotations;
+    struct str comment;
+    struct go_time start, end;
+};
+
+/* The account's, as amtool's: $USER is another's after su, and not set by cron. It counts where the account has no name. */
+static struct str user_name(struct arena *a)
+{
+    const struct passwd *account = getpwuid(getuid());
+    const char *name = account ? account->pw_name : getenv("USER");
+    return name ? arena_str(a, str_c(name)) : STR_EMPTY;
+}
+
+/* The alerts that these matchers mute now, whatever mutes them already; the server does the matching. */
+static bool get_muted(struct ctl *c, const struct matchers *ms, struct str *body)
+{
+    struct buf q = { 0 };
+    buf_c(&q, "/alerts?active=true");
+    alerts_matchers_query(ms, &q);
+    buf_c(&q, "&inhibited=true&silenced=true&unprocessed=true");
+    struct str path = arena_str_take(c->arena, &q);
+    return ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", body);
+}
+
+void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start)
+{
+    if (!isatty(2) && !c->f.verbose)
+        return; /* scripts written for amtool take any word on stderr for a failure */
+    struct err kept = c->err;
+    struct str body;
+    struct shown_alert *alerts;
+    size_t n;
+    bool known = get_muted(c, ms, &body) && alerts_read(c, body, &alerts, &n);
+    c->err = kept; /* the silence is made, whatever this question came to */
+    if (!known)
+        return;
+    bool later = wire_time_cmp(start->t, clock_wall()) > 0;
+    if (n == 0 && !later)
+        ctl_warn(c, STR("the silence mutes no alert now"));
+    else
+        fprintf(stderr, "%s: %s %zu %s now\n", c->name,
+                later ? "begins later; its matchers hold for" : "mutes", n,
+                n == 1 ? "alert" : "alerts");
+}
+
+/* Returns the alert whose fingerprint begins with --alert. Returns NULL and sets c->err unless exactly one does. */
+static struct shown_alert *find_one_alert(struct ctl *c)
+{
+    struct shown_alert *alerts, *found = NULL;
+    struct str body, wanted = c->f.fingerprint;
+    size_t n, matches = 0;
+    if (c->f.matchers.n) {
+        err_set(&c->err, ERR_INVALID,
+                "--alert stands for the labels of that alert: matchers beside it are not taken");
+        return NULL;
+    }
+    if (!get_muted(c, &(struct matchers){ .n = 0 }, &body) || !alerts_read(c, body, &alerts, &n))
+        return NULL;
+
+    for (size_t i = 0; i < n; i++) {
+        if (str_starts(alerts[i].fingerprint, wanted)) {
+            found = &alerts[i];
+            matches++;
+        }
+    }
+
+    if (matches > 1)
+        err_set(&c->err, ERR_INVALID,
+                "--alert: the fingerprints of several alerts begin with '%.*s'", STR_ARG(wanted));
+    else if (matches == 0)
+        err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'",
+                STR_ARG(wanted));
+    return matches == 1 ? found : NULL;
+}
+
+static bool read_wanted_alerts(struct ctl *c, struct matchers *out)
+{
+    if (c->f.fingerprint.n) {
+        const struct shown_alert *alert = find_one_alert(c);
+        if (alert)
+            *out = alerts_matchers(c, alert);
+        return alert != NULL;
+    }
+    return ctl_parse_matchers(c, ctl_matcher_texts(c), out) &&
+           (out->n > 0 || err_set(&c->err, ERR_INVALID, "no matchers specified"));
+}
+
+static bool send(struct ctl *c, const struct new_silence *s)
+{
+    struct buf body = { 0 };
+    struct json_writer w;
+    struct str id = STR_EMPTY;
+    json_writer_init(&w, &body);
+    jw_object(&w);
+    if (s->annotations.n) {
+        jw_key(&w, STR("annotations"));
+        labels_write_json(&w, s->annotations);
+    }
+    jw_kv(&w, STR("comment"), s->comment);
+    jw_kv(&w, STR("createdBy"), c->f.author.p ? c->f.author : user_name(c->arena));
+    ctl_write_time(&w, STR("endsAt"), &s->end);
+    jw_key(&w, STR("matchers"));
+    matchers_write_json(&w, s->matchers.v, s->matchers.n);
+    ctl_write_time(&w, STR("startsAt"), &s->start);
+    jw_object_end(&w);
+    bool ok = silence_post(c, buf_view(&body), &id);
+    buf_deinit(&body);
+    if (!ok)
+        return false;
+    buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+    silence_say_muted(c, &s->matchers, &s->start);
+    return true;
+}
+
+int ctl_silence_add(struct ctl *c)
+{
+    struct new_silence s = { .comment = c->f.comment, .start = { .t = clock_wall() } };
+    s.end = s.start;
+    bool ok = read_wanted_alerts(c, &s.matchers) && silence_read_span(c, &s.start, &s.end, true);
+    if (ok && wire_time_cmp(s.start.t, s.end.t) > 0)
+        ok = err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
+    if (ok && c->f.preview) {
+        struct str body;
+        ok = get_muted(c, &s.matchers, &body) && alerts_print(c, body);
+    } else {
+        if (ok && c->f.require_comment && s.comment.n == 0)
+            ok = err_set(&c->err, ERR_INVALID, "comment required by config");
+        ok = ok &&
+             ctl_parse_pairs(c, c->f.annotations,
+                             "annotations must be specified as key=value pairs", &s.annotations) &&
+             send(c, &s);
+    }
+    matchers_deinit(&s.matchers);
+    return ok ? 0 : ctl_fail(c);
+}
+
+/* Fetches the firing alerts that the arguments select. It is an error if there are none. */
+static bool select_alerts(struct ctl *c, struct shown_alert **alerts, size_t *count)
+{
+    if (c->f.fingerprint.n) {
+        *alerts = find_one_alert(c);
+        *count = 1;
+        return *alerts != NULL;
+    }
+
+    struct matchers matchers = { .n = 0 };
+    struct str body;
+    bool ok = read_wanted_alerts(c, &matchers) && get_muted(c, &matchers, &body) &&
+              alerts_read(c, body, alerts, count);
+    matchers_deinit(&matchers);
+    return ok && (*count > 0 || err_set(&c->err, ERR_NOT_FOUND, "no firing alert matches"));
+}
+
+/* Creates one acknowledgement for up to ACK_ALERTS_MAX alerts and prints its ID. */
+static bool post_ack(struct ctl *c, const struct shown_alert *alerts, size_t count)
+{
+    struct buf body = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &body);
+    jw_object(&w);
+    jw_kv(&w, STR("createdBy"), c->f.author.p ? c->f.author : user_name(c->arena));
+    jw_kv(&w, STR("comment"), c->f.comment.n ? c->f.comment : STR_EMPTY);
+    jw_key_array(&w, STR("fingerprints"));
+    for (size_t i = 0; i < count; i++)
+        jw_str(&w, alerts[i].fingerprint);
+    jw_array_end(&w);
+    jw_object_end(&w);
+
+    struct str response, id = STR_EMPTY, covered = STR_EMPTY, expires = STR_EMPTY;
+    const struct ctl_member members[] = { { "id", .text = &id },
+                                          { "alerts", .raw = &covered },
+                                          { "expiresAt", .text = &expires },
+                                          { 0 } };
+    if (!ctl_api_ok(c, "POST", STR("/tocsin/acks"), arena_str_take(c->arena, &body), "/tocsin/acks",
+                    "postAcks", &response) ||
+        !ctl_read_json(c->arena, response, members, &c->err))
+        return false;
+
+    buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+    if (isatty(2) || c->f.verbose)
+        fprintf(stderr, "%s: acknowledged %.*s of %zu selected alerts until %.*s\n", c->name,
+                STR_ARG(covered), count, STR_ARG(expires));
+    return true;
+}
+
+int ctl_alert_ack(struct ctl *c)
+{
+    struct shown_alert *alerts = NULL;
+    size_t count = 0;
+    bool ok = select_alerts(c, &alerts, &count);
+    for (size_t done = 0; ok && done < count; done += ACK_ALERTS_MAX)
+        ok = post_ack(c, alerts + done,
+                      count - done < ACK_ALERTS_MAX ? count - done : ACK_ALERTS_MAX);
+    return ok ? 0 : ctl_fail(c);
+}

@@ -1,0 +1,473 @@
+/* amtool silence: query, expire, update, import. A silence is kept as the bytes that the API gave, with what the verbs need
+ * read out of it, so that -o json prints what the server said. */
+#include "cmd/tocsinctl/silences_int.h"
+
+#include "base/mem.h"
+#include "base/url/url.h"
+#include "io/os/clock_io.h"
+#include "model/duration.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define IMPORT_WORKERS_MAX 1024
+#define NOT_JSON           "couldn't unmarshal input data, is it JSON?: "
+
+struct shown_silence {
+    struct str raw, id, state, created_by, comment;
+    struct go_time starts_at, ends_at, updated_at;
+    size_t position; /* in the answer: among silences of one end it decides */
+    struct str matchers_raw, annotations_raw;
+    struct matchers matchers;
+};
+
+static bool read_matchers(struct ctl *c, struct shown_silence *s)
+{
+    struct json_reader r;
+    size_t capacity = 0;
+    json_reader_init(&r, s->matchers_raw, c->arena);
+    for (jr_array(&r); jr_element(&r);) {
+        ARENA_RESERVE(c->arena, s->matchers.v, capacity, s->matchers.n + 1);
+        struct matcher *m = &s->matchers.v[s->matchers.n++];
+        bool regex = false, equal = true;
+        ctl_read_object(&r, (struct ctl_member[]){ { "name", .text = &m->name },
+                                                   { "value", .text = &m->value },
+                                                   { "isRegex", .flag = &regex },
+                                                   { "isEqual", .flag = &equal },
+                                                   { 0 } });
+        m->op = regex ? (equal ? MATCH_RE : MATCH_NRE) : (equal ? MATCH_EQ : MATCH_NE);
+    }
+    return jr_finish(&r, &c->err);
+}
+
+static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *s)
+{
+    const struct ctl_member members[] = {
+        { "id", .text = &s->id },
+        { "createdBy", .text = &s->created_by },
+        { "comment", .text = &s->comment },
+        { "startsAt", .time = &s->starts_at },
+        { "endsAt", .time = &s->ends_at },
+        { "updatedAt", .time = &s->updated_at },
+        { "status.state", .text = &s->state },
+        { "matchers", .raw = &s->matchers_raw },
+        { "annotations", .raw = &s->annotations_raw },
+        { 0 },
+    };
+    *s = (struct shown_silence){ .raw = raw, .matchers_raw = STR("[]") };
+    return ctl_read_json(c->arena, raw, members, &c->err) && read_matchers(c, s);
+}
+
+static bool read_silences(struct ctl *c, struct str body, struct shown_silence **out, size_t *count)
+{
+    struct json_reader r;
+    struct str raw;
+    size_t n = 0, capacity = 64;
+    struct shown_silence *v = arena_alloc_array(c->arena, capacity, sizeof *v);
+    bool ok = true;
+    json_reader_init(&r, body, c->arena);
+    if (jr_array(&r))
+        while (ok && jr_element(&r) && jr_raw(&r, &raw)) {
+            ARENA_RESERVE(c->arena, v, capacity, n + 1);
+            ok = read_silence(c, raw, &v[n]);
+            v[n].position = n;
+            n++;
+        }
+    *out = v;
+    *count = n;
+    return ok && jr_finish(&r, &c->err);
+}
+
+/* ---- printing ---- */
+
+/* On a terminal an alert's name stands bare, as it is typed: little more has room there. */
+static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s,
+                          bool braces)
+{
+    struct buf b = { 0 };
+    if (braces)
+        buf_byte(&b, '{');
+    for (size_t i = 0; i < s->matchers.n; i++) {
+        if (i)
+            buf_byte(&b, braces ? ',' : ' ');
+        const struct matcher *m = &s->matchers.v[i];
+        if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) &&
+            ctl_terminal_columns(c))
+            buf_str(&b, m->value);
+        else
+            matcher_write(&b, m);
+    }
+    if (braces)
+        buf_byte(&b, '}');
+    ctl_table_take(t, &b);
+}
+
+static int by_end(const void *left, const void *right)
+{
+    const struct shown_silence *a = left, *b = right;
+    int order = wire_time_cmp(a->ends_at.t, b->ends_at.t);
+    return order ? order : a->position < b->position ? -1 : a->position > b->position;
+}
+
+enum width { WIDTH_TIGHT, WIDTH_SIMPLE, WIDTH_EXTENDED };
+
+/* An id stays whole, for it is typed again; on a terminal that has no room beside it, the author gives way. */
+static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, enum width width)
+{
+    static const struct {
+        const char *text;
+        enum width from;
+    } heads[] = { { "ID", WIDTH_TIGHT },
+                  { "Matchers", WIDTH_TIGHT },
+                  { "Starts At", WIDTH_EXTENDED },
+                  { "Ends At", WIDTH_TIGHT },
+                  { "Updated At", WIDTH_EXTENDED },
+                  { "Created By", WIDTH_SIMPLE },
+                  { "Comment", WIDTH_TIGHT } };
+    static const size_t columns[] = { [WIDTH_TIGHT] = 4, [WIDTH_SIMPLE] = 5, [WIDTH_EXTENDED] = 7 };
+    bool wide = width == WIDTH_EXTENDED;
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, columns[width]);
+    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
+        if (width >= heads[i].from)
+            ctl_table_cell(&t, str_c(heads[i].text));
+    for (size_t i = 0; i < n; i++) {
+        ctl_table_cell(&t, v[i].id);
+        matchers_cell(c, &t, &v[i], wide);
+        if (wide)
+            ctl_table_date(c, &t, &v[i].starts_at);
+        ctl_table_date(c, &t, &v[i].ends_at);
+        if (wide)
+            ctl_table_date(c, &t, &v[i].updated_at);
+        if (width != WIDTH_TIGHT)
+            ctl_table_cell(&t, v[i].created_by);
+        ctl_table_cell(&t, v[i].comment);
+    }
+    if (!ctl_terminal_columns(c) || ctl_table_fit(&t, 1, ctl_terminal_columns(c)) ||
+        width == WIDTH_TIGHT)
+        ctl_table_write(&t, &c->out);
+    else
+        print_table(c, v, n, WIDTH_TIGHT);
+}
+
+static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
+{
+    if (c->f.quiet) {
+        for (size_t i = 0; i < n; i++)
+            buf_printf(&c->out, "%.*s\n", STR_ARG(v[i].id));
+        return;
+    }
+    if (str_eq(c->f.output, STR("json"))) {
+        buf_byte(&c->out, '[');
+        for (size_t i = 0; i < n; i++) {
+            if (i)
+                buf_byte(&c->out, ',');
+            buf_str(&c->out, v[i].raw);
+        }
+        buf_c(&c->out, "]\n");
+        return;
+    }
+    mem_sort(v, n, sizeof *v, by_end);
+    print_table(c, v, n, str_eq(c->f.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
+}
+
+/* ---- query ---- */
+
+static bool wanted(const struct ctl *c, const struct shown_silence *s, struct wire_time now)
+{
+    bool expired = wire_time_cmp(s->ends_at.t, now) < 0;
+    if (expired != c->f.expired)
+        return false;
+    if (c->f.within_ns > 0) {
+        if (!c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, c->f.within_ns)) > 0)
+            return false;
+        if (c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, -c->f.within_ns)) < 0)
+            return false;
+    }
+    if (c->f.created_by.n && !str_eq(s->created_by, c->f.created_by))
+        return false;
+    return c->f.id.n == 0 || str_eq(s->id, c->f.id);
+}
+
+int ctl_silence_query(struct ctl *c)
+{
+    struct buf q = { 0 };
+    struct str_list texts = ctl_matcher_texts(c);
+    buf_c(&q, "/silences");
+    for (size_t i = 0; i < texts.n; i++) {
+        buf_c(&q, i ? "&filter=" : "?filter=");
+        http_query_escape(&q, texts.v[i]);
+    }
+    struct str path = arena_str_take(c->arena, &q), body;
+    struct shown_silence *v;
+    size_t n, kept = 0;
+    if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) ||
+        !read_silences(c, body, &v, &n))
+        return ctl_fail(c);
+    struct wire_time now = clock_wall();
+    for (size_t i = 0; i < n; i++)
+        if (wanted(c, &v[i], now))
+            v[kept++] = v[i];
+    print_silences(c, v, kept);
+    return 0;
+}
+
+/* ---- shared with silence add ---- */
+
+bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
+                       bool duration_given)
+{
+    int64_t ms;
+    if (c->f.start.n && !ctl_parse_time(c->f.start, start, &c->err))
+        return false;
+    if (c->f.end.n)
+        return ctl_parse_time(c->f.end, end, &c->err);
+    if (!duration_given)
+        return true;
+    if (!duration_parse(c->f.duration, &ms, &c->err))
+        return false;
+    if (ms == 0)
+        return err_set(&c->err, ERR_INVALID, "silence duration must be greater than 0");
+    *end = (struct go_time){ .t = wire_time_add_ms(start->t, ms) };
+    return true;
+}
+
+static bool read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err)
+{
+    return ctl_read_json(c->arena, answer,
+                         (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
+}
+
+bool silence_post(struct ctl *c, struct str body, struct str *id)
+{
+    struct str answer;
+    return ctl_api_ok(c, "POST", STR("/silences"), body, "/silences", "postSilences", &answer) &&
+           read_new_id(c, answer, id, &c->err);
+}
+
+/* ---- expire, update ---- */
+
+static struct str silence_path(struct ctl *c, struct str id)
+{
+    struct buf b = { 0 };
+    buf_c(&b, "/silence/");
+    http_path_escape(&b, id);
+    return arena_str_take(c->arena, &b);
+}
+
+int ctl_silence_expire(struct ctl *c)
+{
+    struct str answer;
+    if (c->f.ids.n == 0)
+        return ctl_refuse(c, "no silence IDs specified");
+    for (size_t i = 0; i < c->f.ids.n; i++)
+        if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY,
+                        "/silence/{silenceID}", "deleteSilence", &answer))
+            return ctl_fail(c);
+    return 0;
+}
+
+enum silence_form { FORM_POSTED, FORM_SHOWN };
+
+static struct str silence_json(struct ctl *c, const struct shown_silence *s, enum silence_form form)
+{
+    struct buf b = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &b);
+    jw_object(&w);
+    jw_kv(&w, STR("id"), s->id);
+    if (form == FORM_SHOWN) {
+        jw_key_object(&w, STR("status"));
+        jw_kv(&w, STR("state"), s->state);
+        jw_object_end(&w);
+        ctl_write_time(&w, STR("updatedAt"), &s->updated_at);
+    }
+    if (s->annotations_raw.n) {
+        jw_key(&w, STR("annotations"));
+        jw_raw(&w, s->annotations_raw);
+    }
+    jw_kv(&w, STR("comment"), s->comment);
+    jw_kv(&w, STR("createdBy"), s->created_by);
+    ctl_write_time(&w, STR("endsAt"), &s->ends_at);
+    jw_key(&w, STR("matchers"));
+    jw_raw(&w, s->matchers_raw);
+    ctl_write_time(&w, STR("startsAt"), &s->starts_at);
+    jw_object_end(&w);
+    return arena_str_take(c->arena, &b);
+}
+
+static bool get_silence(struct ctl *c, struct str id, struct shown_silence *s)
+{
+    struct str body;
+    return ctl_api_ok(c, "GET", silence_path(c, id), STR_EMPTY, "/silence/{silenceID}",
+                      "getSilence", &body) &&
+           read_silence(c, str_trim(body), s);
+}
+
+static bool update_one(struct ctl *c, struct str id, struct shown_silence *s)
+{
+    if (!get_silence(c, id, s) ||
+        !silence_read_span(c, &s->starts_at, &s->ends_at, c->f.duration.n > 0))
+        return false;
+    if (wire_time_cmp(s->starts_at.t, s->ends_at.t) > 0)
+        return err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
+    if (c->f.comment.n)
+        s->comment = c->f.comment;
+    if (!silence_post(c, silence_json(c, s, FORM_POSTED), &s->id))
+        return false;
+    /* Behind a load balancer another replica may answer, which has not heard of it yet: then what was sent is shown. */
+    struct shown_silence held;
+    if (get_silence(c, s->id, &held) && wire_time_cmp(held.updated_at.t, s->updated_at.t) > 0)
+        *s = held;
+    else
+        s->raw = silence_json(c, s, FORM_SHOWN);
+    c->err = (struct err){ 0 };
+    silence_say_muted(c, &s->matchers, &s->starts_at);
+    return true;
+}
+
+int ctl_silence_update(struct ctl *c)
+{
+    if (c->f.ids.n == 0)
+        return ctl_refuse(c, "no silence IDs specified");
+    struct shown_silence *v = arena_alloc_array(c->arena, c->f.ids.n, sizeof *v);
+    for (size_t i = 0; i < c->f.ids.n; i++) {
+        if (!update_one(c, c->f.ids.v[i], &v[i]))
+            return ctl_fail(c);
+        v[i].position = i;
+    }
+    print_silences(c, v, c->f.ids.n);
+    return 0;
+}
+
+/* ---- import ---- */
+
+/* The id as null or absent makes a new silence of it. */
+static struct str without_id(struct ctl *c, struct str raw, bool keep_id)
+{
+    struct json_reader r;
+    struct str key, value;
+    struct buf b = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &b);
+    json_reader_init(&r, raw, c->arena);
+    jw_object(&w);
+    if (jr_object(&r))
+        while (jr_member(&r, &key) && jr_raw(&r, &value)) {
+            bool read_only = str_eq(key, STR("status")) || str_eq(key, STR("updatedAt"));
+            if (read_only || (str_eq(key, STR("id")) && !keep_id))
+                continue;
+            jw_key(&w, key);
+            jw_raw(&w, value);
+        }
+    jw_object_end(&w);
+    return arena_str_take(c->arena, &b);
+}
+
+/* One of --worker silences that are under way at a time. */
+struct import_worker {
+    struct ctl_request *request; /* NULL: free */
+    struct str raw;
+    bool anew; /* sent without its id, which the server did not know */
+};
+
+struct silence_import {
+    struct ctl *c;
+    struct import_worker *workers;
+    size_t workers_count, busy, total, failed;
+};
+
+static void import_send(struct silence_import *im, struct import_worker *w, bool keep_id)
+{
+    w->anew = !keep_id;
+    w->request = ctl_api_begin(im->c, "POST", STR("/silences"), without_id(im->c, w->raw, keep_id));
+}
+
+static void import_fail(struct silence_import *im, struct str raw, const struct err *why)
+{
+    struct shown_silence s = { .id = STR_EMPTY };
+    (void)read_silence(im->c, raw, &s);
+    ctl_progress_erase(im->c);
+    fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(s.id), why->text);
+    im->failed++;
+}
+
+static void import_take(struct silence_import *im, struct import_worker *w)
+{
+    struct ctl *c = im->c;
+    const struct ctl_request *q = w->request;
+    struct err err = q->err;
+    struct str id = STR_EMPTY;
+    bool ok =
+        q->ok &&
+        ctl_answer_ok(&q->answer, "POST", STR("/silences"), "/silences", "postSilences", &err) &&
+        read_new_id(c, q->answer.body, &id, &err);
+    if (!ok && err.code == ERR_NOT_FOUND && !w->anew) {
+        import_send(im, w, false);
+        return;
+    }
+    w->request = NULL;
+    im->busy--;
+    if (ok)
+        buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+    else
+        import_fail(im, w->raw, &err);
+}
+
+/* Returns with fewer workers busy than before; none at all if `all`. */
+static void import_wait(struct silence_import *im, bool all)
+{
+    size_t enough = all || im->busy == 0 ? 0 : im->busy - 1;
+    while (im->busy > enough) {
+        ctl_api_wait(im->c);
+        for (size_t i = 0; i < im->workers_count; i++)
+            if (im->workers[i].request && im->workers[i].request->done)
+                import_take(im, &im->workers[i]);
+    }
+}
+
+static void import_one(struct silence_import *im, struct str raw)
+{
+    if (im->busy == im->workers_count)
+        import_wait(im, false);
+    struct import_worker *w = im->workers;
+    while (w->request)
+        w++;
+    w->raw = raw;
+    im->busy++;
+    im->total++;
+    import_send(im, w, !im->c->f.force);
+}
+
+int ctl_silence_import(struct ctl *c)
+{
+    struct silence_import im = { .c = c };
+    struct json_reader r;
+    struct err why = { 0 };
+    struct str text, raw;
+    im.workers_count = c->f.workers < 1                    ? 1
+                       : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX
+                                                           : (size_t)c->f.workers;
+    im.workers = arena_alloc_array(c->arena, im.workers_count, sizeof *im.workers);
+    if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text,
+                       &c->err))
+        return ctl_fail(c);
+
+    json_reader_init(&r, text, c->arena);
+    enum jr_type first = jr_peek(&r);
+    if (first != JR_ARRAY && !r.failed &&
+        first != JR_NONE) /* Go's json.Decoder words for what cannot begin an array */
+        return ctl_refuse(c, NOT_JSON "not at beginning of value");
+    /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
+    if (jr_array(&r) && !ctl_connect(c))
+        return ctl_fail(c);
+    while (jr_element(&r) && jr_raw(&r, &raw)) {
+        import_one(&im, raw);
+        ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
+    }
+    import_wait(&im, true);
+    if (!jr_finish(&r, &why))
+        return ctl_refuse(c, NOT_JSON "%s", why.text);
+    return im.failed ? ctl_refuse(c, "couldn't import %zu out of %zu silences", im.failed, im.total)
+                     : 0;
+}

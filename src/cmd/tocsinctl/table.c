@@ -1,0 +1,174 @@
+/* Aligns tables of text for tocsinctl.
+ *
+ * Scripts parse the tables of amtool, so ctl_table_write() produces the same layout, also for cells
+ * that contain tabs or line breaks. That layout is known as elastic tabstops (Nick Gravgaard,
+ * 2006). Every cell ends with a tab. The cells at the same position on consecutive lines form a
+ * block and are padded to the same width. A line with fewer cells ends the block. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/mem.h"
+#include "base/utf8.h"
+
+#define COLUMN_GAP       2
+#define FITTED_WIDTH_MIN 12 /* ctl_table_fit() does not make a column narrower than this */
+
+void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns)
+{
+    ASSERT(columns > 0 && columns <= CTL_COLUMNS_MAX);
+    *t = (struct ctl_table){ .arena = a, .columns = columns };
+}
+
+void ctl_table_cell(struct ctl_table *t, struct str s)
+{
+    ARENA_RESERVE(t->arena, t->cells, t->capacity, t->count + 1);
+    t->cells[t->count++] = arena_str(t->arena, s);
+}
+
+void ctl_table_take(struct ctl_table *t, struct buf *b)
+{
+    ctl_table_cell(t, buf_view(b));
+    buf_deinit(b);
+}
+
+static size_t larger(size_t a, size_t b)
+{
+    return a > b ? a : b;
+}
+
+static bool ends_row(const struct ctl_table *t, size_t cell)
+{
+    return (cell + 1) % t->columns == 0;
+}
+
+/* ---- Elastic tabstops ---- */
+
+/* Blocks are numbered in the order in which they begin. The text is traversed twice, to measure and
+ * to write, and both traversals assign the same numbers. */
+struct blocks {
+    size_t *widths; /* by block number, in characters */
+    size_t count, widths_capacity;
+    size_t *open; /* by position in the line: the number of the block that continues there */
+    size_t open_count, open_capacity;
+};
+
+/* Returns the width of the block at a position in the current line, and begins one if necessary. */
+static size_t *block_width(struct blocks *blocks, size_t position, size_t *begun)
+{
+    if (position == blocks->open_count) {
+        MEM_RESERVE(blocks->open, blocks->open_capacity, position + 1);
+        blocks->open[blocks->open_count++] = (*begun)++;
+    }
+    if (*begun > blocks->count) {
+        MEM_RESERVE(blocks->widths, blocks->widths_capacity, *begun);
+        blocks->widths[blocks->count++] = 0;
+    }
+    return &blocks->widths[blocks->open[position]];
+}
+
+/* Widens the blocks to fit the cells of the text. Also appends the padded text if out is not NULL. */
+static void traverse(struct str text, struct blocks *blocks, struct buf *out)
+{
+    size_t begun = 0, position = 0, start = 0;
+    blocks->open_count = 0;
+
+    for (size_t i = 0; i < text.n; i++) {
+        if (text.p[i] == '\t') {
+            struct str cell = str_sub(text, start, i - start);
+            size_t length = utf8_count(cell);
+            size_t *width = block_width(blocks, position++, &begun);
+            *width = larger(*width, length);
+            if (out) {
+                buf_str(out, cell);
+                buf_fill(out, ' ', *width - length + COLUMN_GAP);
+            }
+            start = i + 1;
+        } else if (text.p[i] == '\n') {
+            /* The text after the last tab belongs to no block. */
+            if (out)
+                buf_str(out, str_sub(text, start, i + 1 - start));
+            blocks->open_count = position;
+            position = 0;
+            start = i + 1;
+        }
+    }
+}
+
+void ctl_table_write(const struct ctl_table *t, struct buf *out)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < t->count; i++) {
+        buf_str(&text, t->cells[i]);
+        buf_c(&text, ends_row(t, i) ? "\t\n" : "\t");
+    }
+
+    struct blocks blocks = { 0 };
+    traverse(buf_view(&text), &blocks, NULL);
+    traverse(buf_view(&text), &blocks, out);
+
+    mem_free(blocks.widths);
+    mem_free(blocks.open);
+    buf_deinit(&text);
+}
+
+/* ---- Fixed columns ---- */
+
+void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded,
+                           struct buf *out)
+{
+    size_t widths[CTL_COLUMNS_MAX] = { 0 };
+    for (size_t i = 0; i < t->count; i++)
+        widths[i % t->columns] = larger(widths[i % t->columns], t->cells[i].n + gap);
+
+    for (size_t i = 0; i < t->count; i++) {
+        size_t column = i % t->columns;
+        buf_str(out, t->cells[i]);
+        if (column < padded)
+            buf_fill(out, ' ', larger(widths[column], least) - t->cells[i].n);
+        if (ends_row(t, i))
+            buf_byte(out, '\n');
+    }
+}
+
+/* ---- Fitting a table to the terminal ---- */
+
+struct str ctl_one_line(struct arena *a, struct str s)
+{
+    struct buf line = { 0 };
+    for (size_t size; s.n > 0; s = str_from(s, size)) {
+        bool is_control = ctl_is_control(utf8_decode(s, &size));
+        buf_str(&line, is_control ? STR(" ") : str_sub(s, 0, size));
+    }
+    return arena_str_take(a, &line);
+}
+
+/* Shortens the cells of a column to `width` characters, including an ellipsis. */
+static void truncate_column(struct ctl_table *t, size_t column, size_t width)
+{
+    for (size_t i = column; i < t->count; i += t->columns) {
+        if (utf8_count(t->cells[i]) > width) {
+            struct str parts[] = { utf8_prefix(t->cells[i], width - 1), STR("\u2026") };
+            t->cells[i] = arena_concat(t->arena, parts, ARRAY_LEN(parts));
+        }
+    }
+}
+
+bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
+{
+    size_t widths[CTL_COLUMNS_MAX] = { 0 };
+    for (size_t i = 0; i < t->count; i++) {
+        t->cells[i] = ctl_one_line(t->arena, t->cells[i]);
+        widths[i % t->columns] = larger(widths[i % t->columns], utf8_count(t->cells[i]));
+    }
+
+    size_t total = 0;
+    for (size_t column = 0; column < t->columns; column++)
+        total += widths[column] + COLUMN_GAP;
+
+    for (size_t column = t->columns; total > width && column-- > whole;) {
+        size_t spare = larger(widths[column], FITTED_WIDTH_MIN) - FITTED_WIDTH_MIN;
+        size_t cut = spare < total - width ? spare : total - width;
+        truncate_column(t, column, widths[column] - cut);
+        total -= cut;
+    }
+    return total <= width;
+}

@@ -1,0 +1,59 @@
+/* What reaches a person's screen. Labels, annotations and comments are written by whoever can reach the server, and a terminal obeys
+ * what it is sent: so control characters are shown there, not sent. A pipe gets the bytes as they are. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/utf8.h"
+
+#include <unistd.h>
+
+#define ERASE_LINE "\r\033[K"
+
+bool ctl_is_control(rune r)
+{
+    return r < ' ' || (r >= 0x7f && r < 0xa0);
+}
+
+void ctl_escape_controls(struct buf *out, struct str text)
+{
+    for (size_t size; text.n; text = str_from(text, size)) {
+        rune r = utf8_decode(text, &size);
+        if (ctl_is_control(r) && r != '\n' && r != '\t')
+            buf_printf(out, "\\u%04x", (unsigned)r); /* JSON stays JSON */
+        else
+            utf8_append(out, r);
+    }
+}
+
+bool ctl_write(FILE *to, struct str text)
+{
+    struct buf shown = { 0 };
+    if (isatty(fileno(to))) {
+        ctl_escape_controls(&shown, text);
+        text = buf_view(&shown);
+    }
+    bool ok = text.n == 0 || (fwrite(text.p, 1, text.n, to) == text.n && fflush(to) == 0);
+    buf_deinit(&shown);
+    return ok;
+}
+
+void ctl_warn(struct ctl *c, struct str text)
+{
+    (void)ctl_write(stderr, arena_printf(c->arena, "%s: warning: %.*s\n", c->name, STR_ARG(text)));
+}
+
+void ctl_progress(struct ctl *c, const char *what, double part)
+{
+    int percent = part > 0 ? part < 1 ? (int)(part * 100) : 100 : 0;
+    if (c->f.quiet || (what == c->progress.what && percent == c->progress.percent) || !isatty(2))
+        return;
+    c->progress.what = what;
+    c->progress.percent = percent;
+    fprintf(stderr, ERASE_LINE "%s: %d%%", what, percent);
+}
+
+void ctl_progress_erase(struct ctl *c)
+{
+    if (c->progress.what)
+        fputs(ERASE_LINE, stderr);
+    c->progress.what = NULL;
+}

@@ -1,0 +1,65 @@
+/* aws_sd: any of AWS's services, by its role. */
+#include "discovery/providers/aws_api.h"
+#include "discovery/providers/registry.h"
+
+static const struct bind filter_fields[] = {
+    BIND_STR(struct aws_filter, name, "name", "Name of the filter, \"tag:env\".", .always = true),
+    BIND_STRS(struct aws_filter, values, "values", "Values, one of which is enough.",
+              .always = true),
+};
+const struct bind_type aws_filter_bind = BIND_TYPE("aws.Filter", struct aws_filter, filter_fields);
+
+static const char *const roles[] = { "ec2", "ecs", "elasticache", "lightsail", "msk", "rds", NULL };
+
+static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+{
+    (void)b;
+    return kind_parse_name(text, roles, "unknown AWS SD role", out, err);
+}
+static const struct bind_scalar role_scalar = {
+    .size = sizeof(struct str),
+    .parse = role_parse,
+};
+
+static const struct bind aws_fields[] = {
+    BIND_SCALAR(struct aws_config, role, "role", "ec2, ecs, elasticache, lightsail, msk or rds.",
+                &role_scalar, .always = true),
+    AWS_REGION(),
+    AWS_ENDPOINT(),
+    AWS_KEYS,
+    BIND_SCALAR(struct aws_config, written_refresh_ms, "refresh_interval",
+                "Time between two looks; 1m if absent.", &duration_scalar),
+    BIND_I64(struct aws_config, written_port, "port",
+             "Port of targets whose source names none; 80 if absent."),
+    BIND_INLINE(struct aws_config, common.http, &http_client_config_inline_bare_bind),
+    AWS_FILTERS(),
+    AWS_CLUSTERS,
+};
+
+/* The http block is not checked here, nor the filters: upstream does neither. */
+static bool aws_check(struct binding *b, void *config, struct err *err)
+{
+    struct aws_config *c = config;
+    (void)b;
+    c->common.refresh_ms = c->written_refresh_ms ? c->written_refresh_ms : 60000;
+    c->common.port = c->written_port ? c->written_port : 80;
+    return c->role.n || err_set(err, ERR_INVALID, "unknown AWS SD role \"\"");
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static const struct discovery_kind *const kinds[] = { &ec2_kind,         &ecs_kind,
+                                                          &elasticache_kind, &lightsail_kind,
+                                                          &msk_kind,         &rds_kind };
+    const struct aws_config *c = r->config;
+    size_t i = 0;
+    while (!str_eq(c->role, str_c(roles[i])))
+        i++;
+    return kinds[i]->refresh(r, err);
+}
+
+const struct discovery_kind aws_kind = {
+    KIND_BIND("aws.plain", struct aws_config, aws_fields, "aws_sd_configs", aws_check),
+    .name = "aws",
+    .refresh = refresh,
+};

@@ -1,0 +1,256 @@
+/* docker_sd: the containers of a Docker engine. */
+#include "base/json/writer.h"
+#include "base/num.h"
+#include "discovery/providers/docker_api.h"
+#include "discovery/providers/registry.h"
+
+#include <stdlib.h>
+
+static const struct bind filter_fields[] = {
+    BIND_STR(struct docker_filter, name, "name", "Name of the filter, as Docker's API has it.",
+             .always = true),
+    BIND_STRS(struct docker_filter, values, "values", "Values, one of which is enough.",
+              .always = true),
+};
+const struct bind_type docker_filter_bind =
+    BIND_TYPE("moby.Filter", struct docker_filter, filter_fields);
+
+static const struct bind fields[] = {
+    KIND_HTTP(struct docker_config),
+    BIND_STR(struct docker_config, host, "host",
+             "Address of the engine: unix:///var/run/docker.sock, http://host:2375.",
+             .always = true),
+    KIND_PORT(struct docker_config, "80"),
+    BIND_LIST(struct docker_config, filters, "filters",
+              "Which containers, in Docker's own filters.", &docker_filter_bind,
+              .go_type = "[]moby.Filter", .always = true),
+    BIND_STR(struct docker_config, host_networking_host, "host_networking_host",
+             "Address of containers that use the host's network.", .fallback = "localhost",
+             .always = true),
+    KIND_REFRESH(struct docker_config, "1m", .always = true),
+    BIND_BOOL(struct docker_config, match_first_network, "match_first_network",
+              "Of containers with several networks only the first.", .fallback = "true",
+              .always = true),
+};
+
+bool docker_check_host(struct binding *b, const struct docker_config *c, struct err *err)
+{
+    struct http_url u;
+    if (c->host.n == 0)
+        return err_set(err, ERR_INVALID, "host missing");
+    return kind_parse_url(b, c->host, &u, err);
+}
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    return docker_check_host(b, config, err) && kind_check_http(b, config, err);
+}
+
+/* ---- The API ---- */
+
+#define VERSION_MINOR_MAX   51 /* 1.51: the newest that we know the answers of */
+#define VERSION_MINOR_USUAL 44 /* where the engine does not say */
+
+static struct str base_url(struct refresh *r)
+{
+    const struct docker_config *c = r->config;
+    if (str_starts(c->host, STR("unix://")))
+        return STR("http://localhost");
+    bool tcp = str_starts(c->host, STR("tcp://"));
+    return url_without_slash(
+        tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
+}
+
+static void ask(struct refresh *r, struct str path)
+{
+    const struct docker_config *c = r->config;
+    struct ask *a = refresh_get(r, arena_concat(r->arena, (struct str[]){ base_url(r), path }, 2));
+    if (str_starts(c->host, STR("unix://")))
+        a->unix_socket = str_from(c->host, 7);
+}
+
+enum refresh_next docker_ask_version(struct refresh *r)
+{
+    ask(r, STR("/_ping"));
+    return REFRESH_ASK;
+}
+
+static int64_t version(struct refresh *r)
+{
+    int64_t *minor = r->memory;
+    if (!minor) {
+        struct str text = answer_header(&r->answers[0]->answer, STR("Api-Version"));
+        minor = r->memory = ARENA_NEW(r->arena, int64_t);
+        if (!str_starts(text, STR("1.")) || !num_parse_i64(str_from(text, 2), 10, minor))
+            *minor = VERSION_MINOR_USUAL;
+        if (*minor > VERSION_MINOR_MAX)
+            *minor = VERSION_MINOR_MAX;
+    }
+    return *minor;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return str_cmp((*(const struct docker_filter *const *)a)->name,
+                   (*(const struct docker_filter *const *)b)->name);
+}
+
+/* {"label":{"x":true,"y=z":true}} */
+static struct str filters(struct refresh *r)
+{
+    const struct docker_config *c = r->config;
+    const struct docker_filter **sorted =
+        arena_alloc_array(r->arena, c->filters_count, sizeof *sorted);
+    struct buf text = { 0 };
+    struct json_writer w;
+    for (size_t i = 0; i < c->filters_count; i++)
+        sorted[i] = &c->filters[i];
+    qsort(sorted, c->filters_count, sizeof *sorted, by_name);
+    json_writer_init(&w, &text);
+    jw_object(&w);
+    for (size_t i = 0; i < c->filters_count; i++) {
+        bool first = i == 0 || !str_eq(sorted[i]->name, sorted[i - 1]->name);
+        if (first) {
+            if (i)
+                jw_object_end(&w);
+            jw_key_object(&w, sorted[i]->name);
+        }
+        for (size_t k = 0; k < sorted[i]->values.n; k++) {
+            jw_kv_bool(&w, sorted[i]->values.v[k], true);
+        }
+    }
+    jw_object_end(&w);
+    jw_object_end(&w);
+    return arena_str_take(r->arena, &text);
+}
+
+void docker_ask(struct refresh *r, const char *path, bool filtered)
+{
+    const struct docker_config *c = r->config;
+    struct str url = arena_printf(r->arena, "/v1.%lld%s", (long long)version(r), path);
+    ask(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r)) : url);
+}
+
+void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks,
+                        struct str id)
+{
+    static const struct label_path members[] = { { "id", "Id" },
+                                                 { "name", "Name" },
+                                                 { "scope", "Scope" },
+                                                 { "internal", "Internal" },
+                                                 { "ingress", "Ingress" } };
+    struct arena *a = t->group->arena;
+    const json_t *network = js_find(networks, "Id", id);
+    if (!network)
+        return;
+    for (size_t i = 0; i < ARRAY_LEN(members); i++)
+        label_put(t, arena_printf(a, "%snetwork_%s", prefix, members[i].label).p,
+                  js_scalar(a, json_object_get(network, members[i].path)));
+    label_put_object(t, arena_printf(a, "%snetwork_label_", prefix).p,
+                     json_object_get(network, "Labels"));
+}
+
+/* ---- Containers ---- */
+
+/* The networks that a container is in: its own, or those of the container whose it shares. */
+static const json_t *networks_of(const json_t *all, const json_t *container)
+{
+    const json_t *networks = js_at(container, "NetworkSettings.Networks");
+    for (size_t hops = 0; json_object_size(networks) == 0 && hops < json_array_size(all); hops++) {
+        struct str mode = js_text(js_at(container, "HostConfig.NetworkMode"));
+        if (!str_starts(mode, STR("container:")))
+            break;
+        container = js_find(all, "Id", str_from(mode, 10));
+        if (!container)
+            break;
+        networks = js_at(container, "NetworkSettings.Networks");
+    }
+    return networks;
+}
+
+static void put_container(struct label_draft *t, const json_t *container)
+{
+    label_put(t, "__meta_docker_container_id", js_str(container, "Id"));
+    label_put(t, "__meta_docker_container_name",
+              js_text(json_array_get(json_object_get(container, "Names"), 0)));
+    label_put(t, "__meta_docker_container_image", js_str(container, "Image"));
+    label_put(t, "__meta_docker_container_image_id", js_str(container, "ImageID"));
+    label_put(t, "__meta_docker_container_network_mode",
+              js_text(js_at(container, "HostConfig.NetworkMode")));
+    label_put_object(t, "__meta_docker_container_label_", json_object_get(container, "Labels"));
+}
+
+static void put_endpoint(struct refresh *r, const json_t *container, const json_t *endpoint,
+                         const json_t *networks)
+{
+    const struct docker_config *c = r->config;
+    const json_t *ports = json_object_get(container, "Ports");
+    struct str ip = js_str(endpoint, "IPAddress");
+    bool any = false;
+    if (ip.n == 0)
+        ip = js_str(endpoint, "GlobalIPv6Address");
+    for (size_t i = 0; i <= json_array_size(ports); i++) {
+        const json_t *port = json_array_get(
+            ports, i); /* NULL after the last: where there is none, the configured one */
+        if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : any)
+            continue;
+        any = true;
+        struct label_draft *t = refresh_target(r);
+        put_container(t, container);
+        docker_put_network(t, "__meta_docker_", networks, js_str(endpoint, "NetworkID"));
+        label_put(t, "__meta_docker_network_ip", ip);
+        if (!port && str_eq(js_text(js_at(container, "HostConfig.NetworkMode")), STR("host")))
+            label_put(t, "__address__", c->host_networking_host);
+        else
+            label_put_address(t, ip, port ? js_i64(port, "PrivatePort") : c->common.port);
+        if (port)
+            label_put_i64(t, "__meta_docker_port_private", js_i64(port, "PrivatePort"));
+        if (port && js_i64(port, "PublicPort") > 0) {
+            label_put_i64(t, "__meta_docker_port_public", js_i64(port, "PublicPort"));
+            label_put(t, "__meta_docker_port_public_ip", js_str(port, "IP"));
+        }
+    }
+}
+
+static void put_endpoints(struct refresh *r, const json_t *container, const json_t *endpoints,
+                          const json_t *networks)
+{
+    const struct docker_config *c = r->config;
+    const char *key, *first = NULL;
+    json_t *endpoint;
+    bool only_first = c->match_first_network && json_object_size(endpoints) > 1;
+    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
+        if (!json_is_null(endpoint) && (!first || strcmp(key, first) < 0))
+            first = key;
+    json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
+        if (!json_is_null(endpoint) && (!only_first || key == first))
+            put_endpoint(r, container, endpoint, networks);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    if (r->round == 0)
+        return docker_ask_version(r);
+    if (r->round == 1) {
+        docker_ask(r, "/containers/json", true);
+        docker_ask(r, "/networks", false);
+        return REFRESH_ASK;
+    }
+    const json_t *containers = refresh_array(r, 0, err);
+    const json_t *networks = containers ? refresh_array(r, 1, err) : NULL;
+    if (!networks)
+        return REFRESH_FAILED;
+    r->targets.source = STR("Docker");
+    for (size_t i = 0; i < json_array_size(containers); i++) {
+        const json_t *container = json_array_get(containers, i);
+        if (json_array_size(json_object_get(container, "Names")))
+            put_endpoints(r, container, networks_of(containers, container), networks);
+    }
+    return REFRESH_DONE;
+}
+
+const struct discovery_kind docker_kind = {
+    KIND_BIND("moby.plain", struct docker_config, fields, "docker_sd_configs", check),
+    .name = "docker",
+    .refresh = refresh,
+};

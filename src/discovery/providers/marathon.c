@@ -1,0 +1,173 @@
+/* marathon_sd: the tasks of Marathon's applications. */
+#include "discovery/providers/registry.h"
+#include "discovery/refresh.h"
+
+#define TOKEN_BYTES_MAX 65536
+
+struct marathon_config {
+    struct kind_config common;
+    struct str_list servers;
+    struct str auth_token, auth_token_file;
+};
+
+static const struct bind fields[] = {
+    BIND_STRS(struct marathon_config, servers, "servers",
+              "URLs of the servers; one of them is asked."),
+    KIND_REFRESH(struct marathon_config, "30s"),
+    BIND_SECRET(struct marathon_config, auth_token, "auth_token", "Token of DC/OS."),
+    BIND_STR(struct marathon_config, auth_token_file, "auth_token_file",
+             "File of the token; read for each request."),
+    KIND_HTTP(struct marathon_config),
+};
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct marathon_config *c = config;
+    const struct http_client_config *http = &c->common.http;
+    if (c->servers.n == 0)
+        return err_set(err, ERR_INVALID, "marathon_sd: must contain at least one Marathon server");
+    if (c->auth_token.n && c->auth_token_file.n)
+        return err_set(
+            err, ERR_INVALID,
+            "marathon_sd: at most one of auth_token & auth_token_file must be configured");
+    if (c->auth_token.n || c->auth_token_file.n) {
+        if (http->basic_auth)
+            return err_set(err, ERR_INVALID,
+                           "marathon_sd: at most one of basic_auth, auth_token & auth_token_file "
+                           "must be configured");
+        if (http->bearer_token.n || http->bearer_token_file.n)
+            return err_set(
+                err, ERR_INVALID,
+                "marathon_sd: at most one of bearer_token, bearer_token_file, auth_token & "
+                "auth_token_file must be configured");
+        if (http->authorization)
+            return err_set(err, ERR_INVALID,
+                           "marathon_sd: at most one of auth_token, auth_token_file & "
+                           "authorization must be configured");
+    }
+    return kind_check_http(b, config, err);
+}
+
+static void resolve(void *config, struct str folder, struct arena *a)
+{
+    struct marathon_config *c = config;
+    c->auth_token_file = http_join_dir(a, folder, c->auth_token_file);
+}
+
+struct ports { /* of an application, with what its definition says of each */
+    const int64_t *v;
+    const json_t *definitions; /* array; NULL: there is none */
+    size_t n;
+    const char *prefix; /* of their labels */
+};
+
+static bool in_container_net(const json_t *app)
+{
+    return str_eq(js_str(json_array_get(json_object_get(app, "networks"), 0), "mode"),
+                  STR("container"));
+}
+
+/* Where an application's ports stand has changed with Marathon's versions. A port that is 0 is known to the tasks only. */
+static struct ports ports_of(struct arena *a, const json_t *app)
+{
+    const json_t *mappings = js_at(app, "container.portMappings");
+    if (json_array_size(mappings) == 0)
+        mappings = js_at(app, "container.docker.portMappings");
+    bool mapped = json_array_size(mappings) != 0;
+    const json_t *all = mapped ? mappings : json_object_get(app, "portDefinitions");
+    const char *member = !mapped ? "port" : in_container_net(app) ? "containerPort" : "hostPort";
+    size_t n = json_array_size(all);
+    int64_t *v = arena_alloc_array(a, n, sizeof *v);
+    for (size_t i = 0; i < n; i++)
+        v[i] = mapped || js_bool(app, "requirePorts") ? js_i64(json_array_get(all, i), member) : 0;
+    return (struct ports){ v, all, n,
+                           mapped ? "__meta_marathon_port_mapping_label_"
+                                  : "__meta_marathon_port_definition_label_" };
+}
+
+/* Without definitions the ports of the first task that has some count for all. */
+static void take_ports_of_task(struct arena *a, struct ports *p, const json_t *ports)
+{
+    size_t n = json_array_size(ports);
+    int64_t *v = arena_alloc_array(a, n, sizeof *v);
+    for (size_t i = 0; i < n; i++)
+        v[i] = json_integer_value(json_array_get(ports, i));
+    *p = (struct ports){ v, NULL, n, NULL };
+}
+
+static void put_task(struct group_draft *g, const json_t *app, const json_t *task, struct ports *p)
+{
+    const json_t *own = json_object_get(task, "ports");
+    const json_t *address = json_array_get(json_object_get(task, "ipAddresses"), 0);
+    if (p->n == 0)
+        take_ports_of_task(g->arena, p, own);
+    for (size_t i = 0; i < p->n; i++) {
+        struct label_draft *t = group_draft_target(g);
+        int64_t port = p->v[i] || json_array_size(own) != p->n
+                           ? p->v[i]
+                           : json_integer_value(json_array_get(own, i));
+        label_put_address(t,
+                          in_container_net(app) && address ? js_str(address, "ipAddress")
+                                                           : js_str(task, "host"),
+                          port);
+        label_put(t, "__meta_marathon_task", js_str(task, "id"));
+        label_put_i64(t, "__meta_marathon_port_index", (int64_t)i);
+        if (p->definitions)
+            label_put_object(t, p->prefix,
+                             json_object_get(json_array_get(p->definitions, i), "labels"));
+    }
+}
+
+static bool put_app(struct refresh *r, const json_t *app, struct err *err)
+{
+    const json_t *tasks = json_object_get(app, "tasks");
+    struct ports p = ports_of(r->arena, app);
+    struct group_draft g;
+    group_draft_init(&g, r->arena, js_str(app, "id"));
+    label_put(&g.labels, "__meta_marathon_app", js_str(app, "id"));
+    label_put(&g.labels, "__meta_marathon_image", js_text(js_at(app, "container.docker.image")));
+    label_put_object(&g.labels, "__meta_marathon_app_label_", json_object_get(app, "labels"));
+    for (size_t i = 0; i < json_array_size(tasks); i++)
+        put_task(&g, app, json_array_get(tasks, i), &p);
+    return refresh_put(r, &g, err);
+}
+
+/* DC/OS has a way of its own to write a token. */
+static bool authorize(struct refresh *r, struct ask *a, struct err *err)
+{
+    const struct marathon_config *c = r->config;
+    struct str token = c->auth_token;
+    if (c->auth_token_file.n) {
+        if (!world_read(r->m->world, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token, err))
+            return err_wrap(err, "unable to read auth token file %.*s",
+                            STR_ARG(c->auth_token_file));
+        token = str_trim(token);
+    }
+    if (token.n)
+        ask_header(a, "Authorization", arena_printf(r->arena, "token=%.*s", STR_ARG(token)));
+    return true;
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    const struct marathon_config *c = r->config;
+    if (r->round == 0) {
+        struct str server = c->servers.v[rng_below(&r->m->rng, c->servers.n)];
+        struct ask *a = refresh_getf(r, "%.*s/v2/apps/?embed=apps.tasks", STR_ARG(server));
+        return authorize(r, a, err) ? REFRESH_ASK : REFRESH_FAILED;
+    }
+    const json_t *answer = refresh_json(r, 0, err), *apps = json_object_get(answer, "apps");
+    if (!answer)
+        return REFRESH_FAILED;
+    for (size_t i = 0; i < json_array_size(apps); i++)
+        if (!put_app(r, json_array_get(apps, i), err))
+            return REFRESH_FAILED;
+    return REFRESH_DONE;
+}
+
+const struct discovery_kind marathon_kind = {
+    KIND_BIND("marathon.plain", struct marathon_config, fields, "marathon_sd_configs", check),
+    .name = "marathon",
+    .resolve = resolve,
+    .refresh = refresh,
+};

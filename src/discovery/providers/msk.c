@@ -1,0 +1,103 @@
+/* msk_sd: brokers and controllers of AWS's managed Kafka. */
+#include "discovery/providers/aws_api.h"
+#include "discovery/providers/registry.h"
+
+static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"),
+                                      KIND_HTTP(struct aws_config) };
+
+#define META "__meta_msk_"
+
+static const struct aws_api api = { .service = "kafka" };
+
+static void put_node(struct refresh *r, const json_t *cluster, const json_t *node)
+{
+    static const struct label_path of_cluster[] = {
+        { META "cluster_name", "clusterName" },
+        { META "cluster_arn", "clusterArn" },
+        { META "cluster_state", "state" },
+        { META "cluster_type", "clusterType" },
+        { META "cluster_version", "currentVersion" },
+        { META "cluster_jmx_exporter_enabled",
+          "provisioned.openMonitoring.prometheus.jmxExporter.enabledInBroker" },
+        { META "cluster_configuration_arn",
+          "provisioned.currentBrokerSoftwareInfo.configurationArn" },
+        { META "cluster_configuration_revision",
+          "provisioned.currentBrokerSoftwareInfo.configurationRevision" },
+        { META "cluster_kafka_version", "provisioned.currentBrokerSoftwareInfo.kafkaVersion" },
+    };
+    static const struct label_path of_node[] = {
+        { META "node_arn", "nodeARN" },
+        { META "node_added_time", "addedToClusterTime" },
+        { META "node_instance_type", "instanceType" },
+    };
+    static const struct label_path of_broker[] = {
+        { META "node_attached_eni", "attachedENIId" },
+        { META "broker_client_subnet", "clientSubnet" },
+        { META "broker_client_vpc_ip", "clientVpcIpAddress" },
+    };
+    const json_t *broker = json_object_get(node, "brokerNodeInfo"),
+                 *info = broker ? broker : json_object_get(node, "controllerNodeInfo");
+    const json_t *endpoints = json_object_get(info, "endpoints");
+    for (size_t i = 0; i < json_array_size(endpoints); i++) {
+        struct label_draft *t = refresh_target(r);
+        label_put_paths(t, of_cluster, ARRAY_LEN(of_cluster), cluster);
+        label_put_paths(t, of_node, ARRAY_LEN(of_node), node);
+        label_put_object(t, META "cluster_tag_", json_object_get(cluster, "tags"));
+        label_put(t, META "node_type", broker ? STR("BROKER") : STR("CONTROLLER"));
+        label_put_i64(t, broker ? META "broker_endpoint_index" : META "controller_endpoint_index",
+                      (int64_t)i);
+        label_put_address(t, js_text(json_array_get(endpoints, i)), r->m->config->port);
+        if (!broker)
+            continue;
+        label_put_paths(t, of_broker, ARRAY_LEN(of_broker), broker);
+        label_putf(t, META "broker_id", "%.0f",
+                   json_number_value(json_object_get(broker, "brokerId")));
+        label_put(
+            t, META "broker_node_exporter_enabled",
+            js_scalar(r->arena,
+                      js_at(cluster,
+                            "provisioned.openMonitoring.prometheus.nodeExporter.enabledInBroker")));
+    }
+}
+
+static struct list_query query_of_clusters(struct refresh *r, struct str arn)
+{
+    static const struct list_form one = { .items = "clusterInfo", .ask = aws_ask_get, .api = &api };
+    static const struct list_form all = { .items = "clusterInfoList",
+                                          .next = "nextToken",
+                                          .parameter = "nextToken",
+                                          .ask = aws_ask_get,
+                                          .api = &api };
+    if (arn.n)
+        return (struct list_query){ .url = arena_printf(r->arena, "api/v2/clusters/%s",
+                                                        refresh_segment(r, arn)),
+                                    .form = &one };
+    return (struct list_query){
+        .url = STR("api/v2/clusters?clusterTypeFilter=PROVISIONED&maxResults=100"), .form = &all
+    };
+}
+
+static struct list_query query_of_nodes(struct refresh *r, const json_t *of)
+{
+    static const struct list_form form = { .items = "nodeInfoList",
+                                           .next = "nextToken",
+                                           .parameter = "nextToken",
+                                           .ask = aws_ask_get,
+                                           .api = &api };
+    const char *arn = refresh_segment(r, js_str(of, "clusterArn"));
+    return (struct list_query){
+        .url = arena_printf(r->arena, "v1/clusters/%s/nodes?maxResults=100", arn), .form = &form
+    };
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    return aws_refresh_clusters(
+        r, &(struct aws_clusters){ "kafka", query_of_clusters, query_of_nodes, put_node }, err);
+}
+
+const struct discovery_kind msk_kind = {
+    KIND_BIND("aws.plain", struct aws_config, fields, "msk_sd_configs", kind_check_http),
+    .name = "msk",
+    .refresh = refresh,
+};

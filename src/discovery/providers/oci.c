@@ -1,0 +1,281 @@
+/* oci_sd: instances of Oracle's cloud. */
+#include "base/base64.h"
+#include "base/crypto/rsa.h"
+#include "base/map.h"
+#include "discovery/pagination.h"
+#include "discovery/providers/registry.h"
+#include "model/gotime.h"
+
+struct oci_config {
+    struct kind_config common;
+    struct str auth, tenancy, user, fingerprint, key_file, key_passphrase, key_passphrase_file,
+        region;
+    struct str_list compartments;
+};
+
+static const struct bind fields[] = {
+    BIND_STR(struct oci_config, auth, "auth", "api_key or instance_principal.",
+             .fallback = "api_key"),
+    BIND_STR(struct oci_config, tenancy, "tenancy", "OCID of the tenancy."),
+    BIND_STR(struct oci_config, user, "user", "OCID of the user."),
+    BIND_STR(struct oci_config, fingerprint, "fingerprint", "Fingerprint of the key."),
+    BIND_STR(struct oci_config, key_file, "key_file", "File of the private key (PEM)."),
+    BIND_SECRET(struct oci_config, key_passphrase, "key_passphrase", "Pass phrase of the key."),
+    BIND_STR(struct oci_config, key_passphrase_file, "key_passphrase_file",
+             "File of the pass phrase."),
+    BIND_STR(struct oci_config, region, "region", "Region.", .always = true),
+    BIND_STRS(struct oci_config, compartments, "compartments",
+              "OCIDs of compartments; the tenancy's root if empty."),
+    KIND_HTTP(struct oci_config),
+    KIND_PORT(struct oci_config, "80"),
+    KIND_REFRESH(struct oci_config, "1m", .always = true),
+};
+
+static bool require(struct str value, const char *name, struct err *err)
+{
+    return value.n || err_set(err, ERR_INVALID, "oci_sd: api_key auth requires %s", name);
+}
+
+static bool check_auth(const struct oci_config *c, struct err *err)
+{
+    bool any = c->tenancy.n || c->user.n || c->fingerprint.n || c->key_file.n ||
+               c->key_passphrase.n || c->key_passphrase_file.n;
+    if (str_eq(c->auth, STR("instance_principal")))
+        return !any || err_set(err, ERR_INVALID,
+                               "oci_sd: instance_principal auth must not have tenancy, user, "
+                               "fingerprint, key_file, "
+                               "key_passphrase, or key_passphrase_file set");
+    if (!str_eq(c->auth, STR("api_key")))
+        return err_set(
+            err, ERR_INVALID,
+            "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
+            bind_quote(c->auth).text);
+    if (!require(c->tenancy, "tenancy", err) || !require(c->user, "user", err) ||
+        !require(c->fingerprint, "fingerprint", err) || !require(c->key_file, "key_file", err))
+        return false;
+    return !c->key_passphrase.n || !c->key_passphrase_file.n ||
+           err_set(
+               err, ERR_INVALID,
+               "oci_sd: at most one of key_passphrase and key_passphrase_file must be configured");
+}
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct oci_config *c = config;
+    if (c->region.n == 0)
+        return err_set(err, ERR_INVALID, "oci_sd: region is required");
+    if (!check_auth(c, err))
+        return false;
+    for (size_t i = 0; i < c->compartments.n; i++)
+        if (c->compartments.v[i].n == 0)
+            return err_set(err, ERR_INVALID, "oci_sd: compartments[%zu] must not be empty", i);
+    if (c->common.refresh_ms <= 0)
+        return err_set(err, ERR_INVALID, "oci_sd: refresh_interval must be positive, got 0s");
+    return kind_check_http(b, config, err);
+}
+
+static void resolve(void *config, struct str folder, struct arena *a)
+{
+    struct oci_config *c = config;
+    c->key_file = http_join_dir(a, folder, c->key_file);
+    c->key_passphrase_file = http_join_dir(a, folder, c->key_passphrase_file);
+}
+
+/* ---- Signed requests: draft-cavage-http-signatures, over date, path and host ---- */
+
+#define KEY_BYTES_MAX 65536
+
+static struct str http_date(struct refresh *r)
+{
+    struct buf b = { 0 };
+    go_time_format(&b, STR("Mon, 02 Jan 2006 15:04:05 GMT"), &(struct go_time){ .t = r->m->wall });
+    return arena_str_take(r->arena, &b);
+}
+
+static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+{
+    const struct oci_config *c = r->config;
+    struct buf text = { 0 }, signature = { 0 };
+    struct http_url url;
+    struct str whole = refresh_url_with(r, q->url, "page", next), date = http_date(r), key;
+    if (!str_eq(c->auth, STR("api_key")))
+        return err_set(err, ERR_INVALID, "instance_principal is not supported, only api_key");
+    if (!http_url_parse(r->arena, whole, &url, err) ||
+        !world_read(r->m->world, r->arena, c->key_file, KEY_BYTES_MAX, &key, err))
+        return false;
+    buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
+    http_url_escaped_path(&text, &url);
+    buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query),
+               STR_ARG(url.host));
+    if (!rsa_sign(key, RSA_SHA256, arena_str_take(r->arena, &text), &signature, err))
+        return false;
+    struct buf value = { 0 };
+    buf_printf(
+        &value,
+        "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\",",
+        STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint));
+    buf_c(&value, "algorithm=\"rsa-sha256\",signature=\"");
+    base64_encode(arena_str_take(r->arena, &signature), BASE64_STD, &value);
+    buf_byte(&value, '"');
+    struct ask *a = refresh_get(r, whole);
+    ask_header(a, "Date", date);
+    ask_header(a, "Authorization", arena_str_take(r->arena, &value));
+    return true;
+}
+
+/* ---- Compartments, their instances and attachments, the interfaces ---- */
+
+struct oci_look {
+    json_t *instances, *attachments; /* of all compartments */
+};
+
+/* Alike; lists_all() tells them apart. */
+static const struct list_form pages = { .header = "opc-next-page", .ask = ask };
+static const struct list_form attachment_pages = { .header = "opc-next-page", .ask = ask };
+
+static void plan_compartments(struct refresh *r)
+{
+    const struct oci_config *c = r->config;
+    struct str url = arena_printf(
+        r->arena,
+        "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
+        "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
+        STR_ARG(c->region), STR_ARG(c->tenancy));
+    if (c->compartments.n == 0)
+        lists_add(r, (struct list_query){ .url = url, .form = &pages });
+}
+
+static void add_contents(struct refresh *r, struct str compartment)
+{
+    const struct oci_config *c = r->config;
+    for (size_t i = 0; i < 2; i++) {
+        struct str url = arena_printf(
+            r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
+            STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
+        lists_add(r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
+    }
+}
+
+/* The configured ones; otherwise the tenancy itself and every active one below. */
+static void plan_contents(struct refresh *r)
+{
+    const struct oci_config *c = r->config;
+    const json_t *found = lists_all(r, &pages);
+    for (size_t i = 0; i < c->compartments.n; i++)
+        add_contents(r, c->compartments.v[i]);
+    if (c->compartments.n == 0)
+        add_contents(r, c->tenancy);
+    for (size_t i = 0; i < json_array_size(found); i++)
+        if (str_eq(js_str(json_array_get(found, i), "lifecycleState"), STR("ACTIVE")))
+            add_contents(r, js_str(json_array_get(found, i), "id"));
+}
+
+static void plan_interfaces(struct refresh *r)
+{
+    const struct oci_config *c = r->config;
+    struct oci_look *l = r->memory = ARENA_NEW(r->arena, struct oci_look);
+    const json_t *all = lists_all(r, &attachment_pages);
+    *l = (struct oci_look){ lists_all(r, &pages), refresh_own(r, json_array()) };
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *a = json_array_get(all, i);
+        if (!str_eq(js_str(a, "lifecycleState"), STR("ATTACHED")))
+            continue;
+        struct str url =
+            arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
+                         STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
+        json_array_append(l->attachments, a);
+        lists_add(r, (struct list_query){ url, &pages, .may_be_missing = true });
+    }
+}
+
+/* ---- Labels ---- */
+
+#define META "__meta_oci_"
+
+/* Sorted: the API has no order. */
+static struct str v6_addresses(struct arena *a, const json_t *all, struct str *first)
+{
+    size_t n = json_array_size(all);
+    struct str *v = arena_alloc_array(a, n + 1, sizeof *v);
+    struct buf b = { 0 };
+    for (size_t i = 0; i < n; i++)
+        v[i] = js_text(json_array_get(all, i));
+    str_sort(v, n);
+    for (size_t i = 0; i < n; i++)
+        buf_printf(&b, "%s%.*s,", i ? "" : ",", STR_ARG(v[i]));
+    *first = n ? v[0] : STR_EMPTY;
+    return arena_str_take(a, &b);
+}
+
+static void put_tags(struct refresh *r, struct label_draft *t, const json_t *instance)
+{
+    const char *space, *key;
+    json_t *tags, *value;
+    label_put_object(t, META "tag_", json_object_get(instance, "freeformTags"));
+    json_object_foreach (json_object_get(instance, "definedTags"), space, tags)
+        json_object_foreach (tags, key, value)
+            label_put_key(t, META "defined_tag_", arena_printf(r->arena, "%s_%s", space, key),
+                          js_scalar(r->arena, value));
+}
+
+static void put_instance(struct refresh *r, const json_t *instance, const json_t *interface)
+{
+    static const struct label_path paths[] = {
+        { META "instance_id", "id" },
+        { META "instance_name", "displayName" },
+        { META "instance_state", "lifecycleState" },
+        { META "instance_shape", "shape" },
+        { META "availability_domain", "availabilityDomain" },
+        { META "fault_domain", "faultDomain" },
+        { META "region", "region" },
+        { META "compartment_id", "compartmentId" },
+        { META "image_id", "imageId" },
+    };
+    static const struct label_path of_interface[] = {
+        { META "vnic_id", "id" },
+        { META "private_ip", "privateIp" },
+        { META "public_ip", "publicIp" },
+        { META "hostname_label", "hostnameLabel" },
+    };
+    const struct oci_config *c = r->config;
+    struct str v6, all = v6_addresses(r->arena, json_object_get(interface, "ipv6Addresses"), &v6);
+    struct str inside = js_str(interface, "privateIp"), outside = js_str(interface, "publicIp");
+    if (inside.n == 0 && outside.n == 0 && v6.n == 0)
+        return;
+    struct label_draft *t = refresh_target(r);
+    label_put_paths(t, paths, ARRAY_LEN(paths), instance);
+    label_put_paths(t, of_interface, ARRAY_LEN(of_interface), interface);
+    label_put(t, META "tenancy_id", c->tenancy);
+    label_put(t, META "ipv6_addresses", all);
+    put_tags(r, t, instance);
+    label_put_address(t, inside.n ? inside : outside.n ? outside : v6, c->common.port);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static lists_step *const steps[] = { plan_compartments, plan_contents, plan_interfaces, NULL };
+    enum refresh_next next = lists_walk(r, steps, err);
+    if (next != REFRESH_DONE)
+        return next;
+    const struct oci_look *l = r->memory;
+    struct map primary = { 0 }; /* interfaces by their instances */
+    for (size_t i = 0; i < json_array_size(l->attachments); i++) {
+        json_t *interface = json_array_get(lists_items(r, i), 0);
+        if (js_bool(interface, "isPrimary"))
+            map_put(&primary, js_str(json_array_get(l->attachments, i), "instanceId"), interface);
+    }
+    r->targets.source = STR("OCI");
+    for (size_t i = 0; i < json_array_size(l->instances); i++) {
+        const json_t *instance = json_array_get(l->instances, i);
+        put_instance(r, instance, map_get(&primary, js_str(instance, "id")));
+    }
+    map_deinit(&primary);
+    return REFRESH_DONE;
+}
+
+const struct discovery_kind oci_kind = {
+    KIND_BIND("oci.plain", struct oci_config, fields, "oci_sd_configs", check),
+    .name = "oci",
+    .resolve = resolve,
+    .refresh = refresh,
+};

@@ -1,0 +1,219 @@
+/* ovhcloud_sd: dedicated servers and VPS of OVHcloud. */
+#include "base/base64.h"
+#include "base/crypto/hash.h"
+#include "base/num.h"
+#include "discovery/pagination.h"
+#include "discovery/providers/registry.h"
+
+struct ovhcloud_config {
+    struct kind_config common;
+    struct str endpoint, application_key, application_secret, consumer_key, service;
+};
+
+static const struct bind fields[] = {
+    BIND_STR(struct ovhcloud_config, endpoint, "endpoint", "API: ovh-eu, ovh-ca, ovh-us, or a URL.",
+             .fallback = "ovh-eu", .always = true),
+    BIND_STR(struct ovhcloud_config, application_key, "application_key", "Application key.",
+             .always = true),
+    BIND_SECRET(struct ovhcloud_config, application_secret, "application_secret",
+                "Application secret.", .always = true),
+    BIND_SECRET(struct ovhcloud_config, consumer_key, "consumer_key", "Consumer key.",
+                .always = true),
+    KIND_REFRESH(struct ovhcloud_config, "1m", .always = true),
+    BIND_STR(struct ovhcloud_config, service, "service", "dedicated_server or vps.",
+             .always = true),
+};
+
+static bool require(struct str value, const char *name, struct err *err)
+{
+    return value.n || err_set(err, ERR_INVALID, "%s can not be empty", name);
+}
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct ovhcloud_config *c = config;
+    (void)b;
+    if (!require(c->endpoint, "endpoint", err) ||
+        !require(c->application_key, "application key", err) ||
+        !require(c->application_secret, "application secret", err) ||
+        !require(c->consumer_key, "consumer key", err))
+        return false;
+    return str_eq(c->service, STR("dedicated_server")) || str_eq(c->service, STR("vps")) ||
+           err_set(err, ERR_INVALID, "unknown service: %.*s", STR_ARG(c->service));
+}
+
+/* ---- Signed requests ---- */
+
+struct ovhcloud_look {
+    int64_t ahead_s; /* of OVH's clock before ours; signatures hold a time */
+    size_t servers;
+};
+
+static struct str base_url(const struct ovhcloud_config *c)
+{
+    static const struct {
+        struct str name, url;
+    } known[] = {
+        { STR_INIT("ovh-eu"), STR_INIT("https://eu.api.ovh.com/1.0") },
+        { STR_INIT("ovh-ca"), STR_INIT("https://ca.api.ovh.com/1.0") },
+        { STR_INIT("ovh-us"), STR_INIT("https://api.us.ovhcloud.com/1.0") },
+        { STR_INIT("kimsufi-eu"), STR_INIT("https://eu.api.kimsufi.com/1.0") },
+        { STR_INIT("kimsufi-ca"), STR_INIT("https://ca.api.kimsufi.com/1.0") },
+        { STR_INIT("soyoustart-eu"), STR_INIT("https://eu.api.soyoustart.com/1.0") },
+        { STR_INIT("soyoustart-ca"), STR_INIT("https://ca.api.soyoustart.com/1.0") },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq(c->endpoint, known[i].name))
+            return known[i].url;
+    return c->endpoint;
+}
+
+static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+{
+    const struct ovhcloud_config *c = r->config;
+    const struct ovhcloud_look *l = r->memory;
+    uint8_t digest[SHA1_BYTES];
+    struct buf signature = { 0 };
+    struct str time = arena_printf(r->arena, "%lld", (long long)(r->m->wall.s + l->ahead_s));
+    (void)next;
+    (void)err;
+    hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret),
+                           STR_ARG(c->consumer_key), STR_ARG(q->url), STR_ARG(time)),
+              digest);
+    buf_c(&signature, "$1$");
+    hex_encode(str_of((const char *)digest, sizeof digest), &signature);
+    struct ask *a = refresh_get(r, q->url);
+    ask_header(a, "X-Ovh-Application", c->application_key);
+    ask_header(a, "X-Ovh-Timestamp", time);
+    ask_header(a, "X-Ovh-Consumer", c->consumer_key);
+    ask_header(a, "X-Ovh-Signature", arena_str_take(r->arena, &signature));
+    return true;
+}
+
+/* ---- Servers ---- */
+
+#define META      "__meta_ovhcloud_"
+#define DEDICATED META "dedicated_server_"
+#define VPS       META "vps_"
+
+static const struct label_path of_dedicated[] = {
+    { DEDICATED "state", "state" },
+    { DEDICATED "commercial_range", "commercialRange" },
+    { DEDICATED "link_speed", "linkSpeed" },
+    { DEDICATED "rack", "rack" },
+    { DEDICATED "no_intervention", "noIntervention" },
+    { DEDICATED "os", "os" },
+    { DEDICATED "support_level", "supportLevel" },
+    { DEDICATED "server_id", "serverId" },
+    { DEDICATED "reverse", "reverse" },
+    { DEDICATED "datacenter", "datacenter" },
+    { DEDICATED "name", "name" },
+};
+static const struct label_path of_vps[] = {
+    { VPS "offer", "model.offer" },
+    { VPS "model_vcore", "model.vcore" },
+    { VPS "maximum_additional_ip", "model.maximumAdditionnalIp" },
+    { VPS "version", "model.version" },
+    { VPS "model_name", "model.name" },
+    { VPS "disk", "model.disk" },
+    { VPS "memory", "model.memory" },
+    { VPS "zone", "zone" },
+    { VPS "display_name", "displayName" },
+    { VPS "cluster", "cluster" },
+    { VPS "state", "state" },
+    { VPS "name", "name" },
+    { VPS "netboot_mode", "netbootMode" },
+    { VPS "memory_limit", "memoryLimit" },
+    { VPS "offer_type", "offerType" },
+    { VPS "vcore", "vcore" },
+};
+
+/* The last address of each family; networks of more than one address do not count. */
+static void find_addresses(const json_t *ips, struct str *v4, struct str *v6)
+{
+    *v4 = *v6 = STR_EMPTY;
+    for (size_t i = 0; i < json_array_size(ips); i++) {
+        struct str length = js_text(json_array_get(ips, i)), ip = STR_EMPTY;
+        if (str_split(&length, '/', &ip) && (length.n == 0 || str_eq(length, STR("32"))))
+            *(str_find_byte(ip, ':') == STR_NPOS ? v4 : v6) = ip;
+    }
+}
+
+static void put_server(struct refresh *r, const json_t *server, const json_t *ips)
+{
+    const struct ovhcloud_config *c = r->config;
+    bool vps = str_eq(c->service, STR("vps"));
+    struct str v4, v6;
+    find_addresses(ips, &v4, &v6);
+    if (!server || (v4.n == 0 && v6.n == 0))
+        return;
+    struct label_draft *t = refresh_target(r);
+    label_put(t, "__address__", v4.n ? v4 : v6); /* without a port, as upstream */
+    label_put(t, "instance", js_str(server, "name"));
+    label_put(t, vps ? VPS "ipv4" : DEDICATED "ipv4", v4);
+    label_put(t, vps ? VPS "ipv6" : DEDICATED "ipv6", v6);
+    if (!vps) {
+        label_put_paths(t, of_dedicated, ARRAY_LEN(of_dedicated), server);
+        return;
+    }
+    struct str datacenters = js_tags(r->arena, js_at(server, "model.datacenter"), STR(" "));
+    label_put_paths(t, of_vps, ARRAY_LEN(of_vps), server);
+    label_putf(t, VPS "datacenter", "[%.*s]", STR_ARG(str_trim(datacenters)));
+}
+
+/* ---- OVH's clock, then the names, then each server and its addresses ---- */
+
+static const struct list_form signed_form = { .ask = ask };
+
+static struct str servers_url(struct refresh *r)
+{
+    const struct ovhcloud_config *c = r->config;
+    return arena_printf(r->arena, "%.*s/%s", STR_ARG(base_url(c)),
+                        str_eq(c->service, STR("vps")) ? "vps" : "dedicated/server");
+}
+
+static void plan_names(struct refresh *r)
+{
+    struct ovhcloud_look *l = r->memory = ARENA_NEW(r->arena, struct ovhcloud_look);
+    struct str text;
+    int64_t now;
+    if (refresh_body(r, 0, &text, &r->err) && num_parse_i64(str_trim(text), 10, &now))
+        l->ahead_s = now - r->m->wall.s;
+    lists_add(r, (struct list_query){ .url = servers_url(r), .form = &signed_form });
+}
+
+static void plan_servers(struct refresh *r)
+{
+    struct ovhcloud_look *l = r->memory;
+    l->servers = json_array_size(lists_items(r, 0));
+    for (size_t i = 0; i < 2 * l->servers; i++) {
+        struct buf url = { 0 };
+        buf_printf(&url, "%.*s/", STR_ARG(servers_url(r)));
+        http_query_escape(&url, js_text(json_array_get(lists_items(r, 0), i / 2)));
+        buf_c(&url, i % 2 ? "/ips" : "");
+        lists_add(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form,
+                                          .may_be_missing = true });
+    }
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static lists_step *const steps[] = { plan_names, plan_servers, NULL };
+    const struct ovhcloud_config *c = r->config;
+    if (r->round == 0) {
+        r->targets.source = arena_printf(r->arena, "ovhcloud_%.*s", STR_ARG(c->service));
+        refresh_getf(r, "%.*s/auth/time", STR_ARG(base_url(c)));
+        return REFRESH_ASK;
+    }
+    enum refresh_next next = lists_walk(r, steps, err);
+    const struct ovhcloud_look *l = r->memory;
+    for (size_t i = 0; next == REFRESH_DONE && i < l->servers; i++)
+        put_server(r, json_array_get(lists_items(r, 2 * i), 0), lists_items(r, 2 * i + 1));
+    return next;
+}
+
+const struct discovery_kind ovhcloud_kind = {
+    KIND_BIND("ovhcloud.plain", struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
+    .name = "ovhcloud",
+    .refresh = refresh,
+};

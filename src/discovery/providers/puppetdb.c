@@ -1,0 +1,104 @@
+/* puppetdb_sd: the resources that a query to PuppetDB finds. */
+#include "discovery/providers/registry.h"
+#include "discovery/refresh.h"
+
+struct puppetdb_config {
+    struct kind_config common;
+    struct str url, query;
+    bool include_parameters;
+};
+
+static const struct bind fields[] = {
+    KIND_HTTP(struct puppetdb_config),
+    KIND_REFRESH(struct puppetdb_config, "1m"),
+    BIND_STR(struct puppetdb_config, url, "url", "URL of PuppetDB.", .always = true),
+    BIND_STR(struct puppetdb_config, query, "query", "Query in PQL, for resources.",
+             .always = true),
+    BIND_BOOL(struct puppetdb_config, include_parameters, "include_parameters",
+              "Parameters of the resources as labels; they may hold secrets.", .always = true),
+    KIND_PORT(struct puppetdb_config, "80"),
+};
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct puppetdb_config *c = config;
+    if (!kind_check_url(b, c->url, err))
+        return false;
+    if (c->query.n == 0)
+        return err_set(err, ERR_INVALID, "query missing");
+    return kind_check_http(b, config, err);
+}
+
+#define PARAMETERS_DEPTH_MAX 16
+
+/* "|a|b|": the elements with the separator around them; one that is no scalar is empty. */
+static struct str list_text(struct arena *a, const json_t *list)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < json_array_size(list); i++)
+        buf_printf(&b, "%s%.*s", i ? "," : "", STR_ARG(js_any(a, json_array_get(list, i))));
+    return arena_str_take(a, &b);
+}
+
+/* Parameters of the resource; those of objects by the way to them. */
+static void put_parameters(struct label_draft *t, struct str prefix, const json_t *parameters,
+                           unsigned depth)
+{
+    struct arena *a = t->group->arena;
+    const char *key;
+    size_t key_bytes;
+    json_t *value;
+    json_object_keylen_foreach ((json_t *)(uintptr_t)parameters, key, key_bytes, value) {
+        struct str name = arena_printf(a, "%.*s%.*s", STR_ARG(prefix), (int)key_bytes, key);
+        if (json_is_object(value) && depth < PARAMETERS_DEPTH_MAX)
+            put_parameters(t, arena_printf(a, "%.*s_", STR_ARG(name)), value, depth + 1);
+        else
+            label_put_key(t, "__meta_puppetdb_parameter_", name,
+                          json_is_array(value) ? list_text(a, value) : js_any(a, value));
+    }
+}
+
+static void put_resource(struct refresh *r, struct label_draft *t, const json_t *resource)
+{
+    static const struct label_path paths[] = {
+        { "__meta_puppetdb_certname", "certname" },
+        { "__meta_puppetdb_resource", "resource" },
+        { "__meta_puppetdb_type", "type" },
+        { "__meta_puppetdb_title", "title" },
+        { "__meta_puppetdb_file", "file" },
+        { "__meta_puppetdb_environment", "environment" },
+    };
+    const struct puppetdb_config *c = r->config;
+    label_put_address(t, js_str(resource, "certname"), c->common.port);
+    label_put(t, "__meta_puppetdb_query", c->query);
+    label_put_paths(t, paths, ARRAY_LEN(paths), resource);
+    label_put_bool(t, "__meta_puppetdb_exported", js_bool(resource, "exported"));
+    label_put(t, "__meta_puppetdb_tags",
+              js_tags(r->arena, json_object_get(resource, "tags"), STR(",")));
+    if (c->include_parameters)
+        put_parameters(t, STR_EMPTY, json_object_get(resource, "parameters"), 0);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    const struct puppetdb_config *c = r->config;
+    if (r->round == 0) {
+        struct ask *a = refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
+        ask_header(a, "Accept", STR("application/json"));
+        ask_post(a, "application/json",
+                 arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
+        return REFRESH_ASK;
+    }
+    const json_t *resources = refresh_array(r, 0, err);
+    if (!resources || !answer_check_is_json(&r->answers[0]->answer, err))
+        return REFRESH_FAILED;
+    for (size_t i = 0; i < json_array_size(resources); i++)
+        put_resource(r, refresh_target(r), json_array_get(resources, i));
+    return REFRESH_DONE;
+}
+
+const struct discovery_kind puppetdb_kind = {
+    KIND_BIND("puppetdb.plain", struct puppetdb_config, fields, "puppetdb_sd_configs", check),
+    .name = "puppetdb",
+    .refresh = refresh,
+};

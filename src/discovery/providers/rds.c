@@ -1,0 +1,137 @@
+/* rds_sd: database instances of AWS RDS, by their clusters. */
+#include "discovery/providers/aws_api.h"
+#include "discovery/providers/registry.h"
+
+static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_FILTERS(.always = true),
+                                      AWS_CONCURRENCY("10"), KIND_HTTP(struct aws_config) };
+
+#define META "__meta_rds_"
+
+static const char of_cluster[] =
+    "DBClusterArn=arn DBClusterIdentifier=identifier ActivityStreamKinesisStreamName "
+    "ActivityStreamKmsKeyId "
+    "ActivityStreamMode ActivityStreamStatus AllocatedStorage AutoMinorVersionUpgrade "
+    "AutomaticRestartTime "
+    "AwsBackupRecoveryPointArn BacktrackConsumedChangeRecords BacktrackWindow "
+    "BackupRetentionPeriod Capacity "
+    "CharacterSetName CloneGroupId ClusterCreateTime ClusterScalabilityType CopyTagsToSnapshot "
+    "CrossAccountClone "
+    "DBClusterInstanceClass=instance_class DBClusterParameterGroup=parameter_group "
+    "DBSubnetGroup=subnet_group DBSystemId "
+    "DatabaseInsightsMode DatabaseName DbClusterResourceId=resource_id DeletionProtection "
+    "EarliestBacktrackTime "
+    "EarliestRestorableTime Endpoint Engine EngineLifecycleSupport EngineMode EngineVersion "
+    "GlobalClusterIdentifier "
+    "GlobalWriteForwardingRequested GlobalWriteForwardingStatus HostedZoneId HttpEndpointEnabled "
+    "IAMDatabaseAuthenticationEnabled IOOptimizedNextAllowedModificationTime Iops KmsKeyId "
+    "LatestRestorableTime "
+    "LocalWriteForwardingStatus MasterUsername MonitoringInterval MonitoringRoleArn MultiAZ "
+    "NetworkType PercentProgress "
+    "PerformanceInsightsEnabled PerformanceInsightsKMSKeyId PerformanceInsightsRetentionPeriod "
+    "Port PreferredBackupWindow "
+    "PreferredMaintenanceWindow PubliclyAccessible ReaderEndpoint ReplicationSourceIdentifier "
+    "ServerlessV2PlatformVersion "
+    "Status StorageEncrypted StorageEncryptionType StorageThroughput StorageType "
+    "UpgradeRolloutOrder";
+static const char of_instance[] =
+    "DBInstanceArn=arn DBInstanceIdentifier=identifier "
+    "ActivityStreamEngineNativeAuditFieldsIncluded "
+    "ActivityStreamKinesisStreamName ActivityStreamKmsKeyId ActivityStreamMode "
+    "ActivityStreamPolicyStatus "
+    "ActivityStreamStatus AllocatedStorage AutoMinorVersionUpgrade AutomaticRestartTime "
+    "AutomationMode AvailabilityZone "
+    "AwsBackupRecoveryPointArn BackupRetentionPeriod BackupTarget CACertificateIdentifier "
+    "CharacterSetName "
+    "CopyTagsToSnapshot CustomIamInstanceProfile CustomerOwnedIpEnabled DBClusterIdentifier "
+    "DBInstanceClass=class "
+    "DBInstanceStatus=status DBName DbInstancePort=port DbiResourceId=resource_id "
+    "DedicatedLogVolume DeletionProtection "
+    "Endpoint.Address Endpoint.HostedZoneId Endpoint.Port Engine EngineLifecycleSupport "
+    "EngineVersion "
+    "EnhancedMonitoringResourceArn IAMDatabaseAuthenticationEnabled InstanceCreateTime Iops "
+    "IsStorageConfigUpgradeAvailable KmsKeyId LatestRestorableTime LicenseModel "
+    "ListenerEndpoint.Address "
+    "ListenerEndpoint.HostedZoneId ListenerEndpoint.Port MasterUsername MaxAllocatedStorage "
+    "MonitoringInterval "
+    "MonitoringRoleArn MultiAZ MultiTenant NcharCharacterSetName NetworkType PercentProgress "
+    "PerformanceInsightsEnabled "
+    "PerformanceInsightsKMSKeyId PerformanceInsightsRetentionPeriod PreferredBackupWindow "
+    "PreferredMaintenanceWindow "
+    "PromotionTier PubliclyAccessible ReadReplicaSourceDBClusterIdentifier "
+    "ReadReplicaSourceDBInstanceIdentifier "
+    "ReplicaMode ResumeFullAutomationModeTime SecondaryAvailabilityZone StorageEncrypted "
+    "StorageEncryptionType "
+    "StorageThroughput StorageType StorageVolumeStatus TdeCredentialArn Timezone "
+    "UpgradeRolloutOrder "
+    "DBSubnetGroup.DBSubnetGroupName=subnet_group DBSystemId DatabaseInsightsMode";
+
+static const struct aws_api api = { "rds", "2014-10-31" };
+
+static const struct list_form clusters_form = {
+    .items = "DescribeDBClustersResult.DBClusters.DBCluster",
+    .next = "DescribeDBClustersResult.Marker",
+    .parameter = "Marker",
+    .xml = true,
+    .ask = aws_ask_form,
+    .api = &api,
+};
+static const struct list_form instances_form = {
+    .items = "DescribeDBInstancesResult.DBInstances.DBInstance",
+    .next = "DescribeDBInstancesResult.Marker",
+    .parameter = "Marker",
+    .xml = true,
+    .ask = aws_ask_form,
+    .api = &api,
+};
+
+static struct list_query query_of_clusters(struct refresh *r, struct str name)
+{
+    struct buf body = { 0 };
+    http_form_add(&body, "MaxRecords", STR("100"));
+    if (name.n)
+        http_form_add(&body, "DBClusterIdentifier", name);
+    return (struct list_query){ STR("DescribeDBClusters"), &clusters_form,
+                                .body = arena_str_take(r->arena, &body) };
+}
+
+static struct list_query query_of_instances(struct refresh *r, const json_t *of)
+{
+    struct buf body = { 0 };
+    http_form_add(&body, "MaxRecords", STR("100"));
+    http_form_add(&body, "Filters.Filter.1.Name", STR("db-cluster-id"));
+    http_form_add(&body, "Filters.Filter.1.Values.Value.1", js_str(of, "DBClusterArn"));
+    aws_form_filters(r, &body, "Filters.Filter", 2, "Values.Value");
+    return (struct list_query){ STR("DescribeDBInstances"), &instances_form,
+                                .body = arena_str_take(r->arena, &body) };
+}
+
+static void put_instance(struct refresh *r, const json_t *cluster, const json_t *i)
+{
+    const json_t *members = js_at(cluster, "DBClusterMembers.DBClusterMember");
+    struct label_draft *t = refresh_target(r);
+    struct str address = js_text(js_at(i, "Endpoint.Address"));
+    aws_put_members(t, META "cluster_", of_cluster, cluster);
+    aws_put_tags(t, META "cluster_tag_", js_at(cluster, "TagList.Tag"));
+    aws_put_members(t, META "instance_", of_instance, i);
+    aws_put_tags(t, META "instance_tag_", js_at(i, "TagList.Tag"));
+    for (size_t k = 0; k < js_count(members); k++)
+        if (str_eq(js_str(js_item(members, k), "DBInstanceIdentifier"),
+                   js_str(i, "DBInstanceIdentifier")))
+            label_put(t, META "instance_is_cluster_writer",
+                      js_str(js_item(members, k), "IsClusterWriter"));
+    if (address.n)
+        label_put_address(t, address, r->m->config->port);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static const struct aws_clusters rds = { "rds", query_of_clusters, query_of_instances,
+                                             put_instance };
+    return aws_refresh_clusters(r, &rds, err);
+}
+
+const struct discovery_kind rds_kind = {
+    KIND_BIND("aws.plain", struct aws_config, fields, "rds_sd_configs", kind_check_http),
+    .name = "rds",
+    .refresh = refresh,
+};

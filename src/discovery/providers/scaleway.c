@@ -1,0 +1,304 @@
+/* scaleway_sd: instances and bare metal of Scaleway. */
+#include "base/map.h"
+#include "discovery/pagination.h"
+#include "discovery/providers/registry.h"
+
+struct scaleway_config {
+    struct kind_config common;
+    struct str project_id, api_url, zone, access_key, secret_key, secret_key_file, name_filter,
+        role;
+    struct str_list tags_filter;
+};
+
+static const char *const roles[] = { "instance", "baremetal", NULL };
+
+static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+{
+    (void)b;
+    return kind_parse_name(text, roles, "unknown role", out, err);
+}
+static const struct bind_scalar role_scalar = {
+    .size = sizeof(struct str),
+    .parse = role_parse,
+};
+
+static const struct bind fields[] = {
+    BIND_STR(struct scaleway_config, project_id, "project_id", "Project.", .always = true),
+    BIND_STR(struct scaleway_config, api_url, "api_url", "URL of the API.",
+             .fallback = "https://api.scaleway.com"),
+    BIND_STR(struct scaleway_config, zone, "zone", "Zone.", .fallback = "fr-par-1", .always = true),
+    BIND_STR(struct scaleway_config, access_key, "access_key", "Access key.", .always = true),
+    BIND_SECRET(struct scaleway_config, secret_key, "secret_key", "Secret key.", .always = true),
+    BIND_STR(struct scaleway_config, secret_key_file, "secret_key_file", "File of the secret key.",
+             .always = true),
+    BIND_STR(struct scaleway_config, name_filter, "name_filter", "Only servers with this name."),
+    BIND_STRS(struct scaleway_config, tags_filter, "tags_filter", "Only servers with these tags."),
+    KIND_HTTP(struct scaleway_config),
+    KIND_REFRESH(struct scaleway_config, "1m", .always = true),
+    KIND_PORT(struct scaleway_config, "80"),
+    BIND_SCALAR(struct scaleway_config, role, "role", "instance or baremetal.", &role_scalar,
+                .always = true),
+};
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct scaleway_config *c = config;
+    if (c->role.n == 0)
+        return err_set(err, ERR_INVALID, "role missing (one of: instance, baremetal)");
+    if (c->project_id.n == 0)
+        return err_set(err, ERR_INVALID, "project_id is mandatory");
+    if (c->secret_key.n == 0 && c->secret_key_file.n == 0)
+        return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
+    if (c->secret_key.n && c->secret_key_file.n)
+        return err_set(err, ERR_INVALID,
+                       "at most one of secret_key & secret_key_file must be configured");
+    if (c->access_key.n == 0)
+        return err_set(err, ERR_INVALID, "access_key is mandatory");
+    return kind_check_http(b, config, err);
+}
+
+static void resolve(void *config, struct str folder, struct arena *a)
+{
+    struct scaleway_config *c = config;
+    c->secret_key_file = http_join_dir(a, folder, c->secret_key_file);
+}
+
+#define INSTANCE       "__meta_scaleway_instance_"
+#define BAREMETAL      "__meta_scaleway_baremetal_"
+#define FILE_BYTES_MAX 65536
+
+static bool sign_in(struct refresh *r, struct err *err)
+{
+    const struct scaleway_config *c = r->config;
+    struct str secret;
+    if (c->secret_key_file.n &&
+        !world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
+        return err_wrap(err, "unable to read secret key file %.*s", STR_ARG(c->secret_key_file));
+    lists_header(r, "X-Auth-Token", c->secret_key_file.n ? str_trim(secret) : c->secret_key);
+    return true;
+}
+
+/* "fr-par" of "fr-par-1". */
+static struct str region_of(struct str zone)
+{
+    size_t dash = str_rfind_byte(zone, '-');
+    return dash == STR_NPOS ? STR_EMPTY : str_sub(zone, 0, dash);
+}
+
+static void put_parameter(struct buf *url, const char *name, struct str value)
+{
+    buf_printf(url, "%c%s=", str_find_byte(buf_view(url), '?') == STR_NPOS ? '?' : '&', name);
+    http_query_escape(url, value);
+}
+
+/* Servers of the role, by name and tags: "tags=a,b" for instances, "tags=a&tags=b" for bare metal. */
+static struct str servers_url(struct refresh *r, bool baremetal)
+{
+    const struct scaleway_config *c = r->config;
+    struct buf url = { 0 };
+    buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(c->api_url),
+               baremetal ? "baremetal" : "instance", STR_ARG(c->zone));
+    if (c->name_filter.n)
+        put_parameter(&url, "name", c->name_filter);
+    for (size_t i = 0; baremetal && i < c->tags_filter.n; i++)
+        put_parameter(&url, "tags", c->tags_filter.v[i]);
+    struct str text = arena_str_take(r->arena, &url);
+    return baremetal ? text : refresh_url_with(r, text, "tags", refresh_commas(r, c->tags_filter));
+}
+
+static const struct list_form servers_form = { .items = "servers",
+                                               .count = "total_count",
+                                               .parameter = "page" };
+
+/* ---- Instances ---- */
+
+static bool has_own_address(const json_t *server)
+{
+    return js_str(server, "private_ip").n || json_is_object(json_object_get(server, "public_ip")) ||
+           json_is_object(json_object_get(server, "ipv6"));
+}
+
+static const struct list_form addresses_form = { .items = "ips",
+                                                 .count = "total_count",
+                                                 .parameter = "page" };
+
+static void plan_servers(struct refresh *r)
+{
+    lists_add(r, (struct list_query){ .url = servers_url(r, false), .form = &servers_form });
+}
+
+/* The addresses of private interfaces, for servers that have no other. */
+static void plan_addresses(struct refresh *r)
+{
+    const struct scaleway_config *c = r->config;
+    const json_t *servers = r->memory = lists_all(r, &servers_form);
+    struct buf url = { 0 };
+    buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url),
+               STR_ARG(region_of(c->zone)));
+    size_t before = url.n;
+    for (size_t i = 0; i < json_array_size(servers); i++) {
+        const json_t *s = json_array_get(servers, i),
+                     *interfaces = json_object_get(s, "private_nics");
+        for (size_t k = 0; !has_own_address(s) && k < json_array_size(interfaces); k++)
+            put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
+    }
+    if (url.n > before) {
+        put_parameter(&url, "resource_types", STR("instance_private_nic"));
+        lists_add(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)),
+                                          .form = &addresses_form });
+    }
+    buf_deinit(&url);
+}
+
+/* "10.0.0.7" of the interface, which the list has as "10.0.0.7/32". */
+static struct str private_address(const json_t *server, const json_t *addresses)
+{
+    const json_t *interfaces = json_object_get(server, "private_nics");
+    for (size_t i = 0; i < json_array_size(interfaces); i++)
+        for (size_t k = 0; k < json_array_size(addresses); k++) {
+            const json_t *a = json_array_get(addresses, k);
+            struct str rest = js_str(a, "address"), ip = STR_EMPTY;
+            if (!js_bool(a, "is_ipv6") &&
+                str_eq(js_text(js_at(a, "resource.id")),
+                       js_str(json_array_get(interfaces, i), "id")) &&
+                str_split(&rest, '/', &ip))
+                return ip;
+        }
+    return STR_EMPTY;
+}
+
+static void put_addresses(struct label_draft *t, const char *label, const json_t *all,
+                          struct str family)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < json_array_size(all); i++)
+        if (str_eq(js_str(json_array_get(all, i), "family"), family))
+            buf_printf(&b, "%s%.*s,", b.n ? "" : ",",
+                       STR_ARG(js_str(json_array_get(all, i), "address")));
+    label_put(t, label, arena_str_take(t->group->arena, &b));
+}
+
+static void put_instance(struct refresh *r, const json_t *s, const json_t *addresses)
+{
+    static const struct label_path paths[] = {
+        { INSTANCE "boot_type", "boot_type" },
+        { INSTANCE "hostname", "hostname" },
+        { INSTANCE "id", "id" },
+        { INSTANCE "name", "name" },
+        { INSTANCE "organization_id", "organization" },
+        { INSTANCE "project_id", "project" },
+        { INSTANCE "status", "state" },
+        { INSTANCE "type", "commercial_type" },
+        { INSTANCE "zone", "zone" },
+        { INSTANCE "image_arch", "image.arch" },
+        { INSTANCE "image_id", "image.id" },
+        { INSTANCE "image_name", "image.name" },
+        { INSTANCE "location_cluster_id", "location.cluster_id" },
+        { INSTANCE "location_hypervisor_id", "location.hypervisor_id" },
+        { INSTANCE "location_node_id", "location.node_id" },
+        { INSTANCE "security_group_id", "security_group.id" },
+        { INSTANCE "security_group_name", "security_group.name" },
+        { INSTANCE "public_ipv6", "ipv6.address" },
+    };
+    const json_t *of_public = json_object_get(s, "public_ip"),
+                 *all = json_object_get(s, "public_ips");
+    struct str inside = js_str(s, "private_ip"), outside = js_str(of_public, "address"),
+               v6 = js_text(js_at(s, "ipv6.address"));
+    if (!has_own_address(s))
+        inside = private_address(s, addresses);
+    struct str address = inside.n ? inside : outside.n ? outside : v6;
+    if (address.n == 0)
+        return;
+    struct label_draft *t = refresh_target(r);
+    label_put_paths(t, paths, ARRAY_LEN(paths), s);
+    label_put(t, INSTANCE "region", region_of(js_str(s, "zone")));
+    label_put(t, INSTANCE "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
+    put_addresses(t, INSTANCE "public_ipv4_addresses", all, STR("inet"));
+    put_addresses(t, INSTANCE "public_ipv6_addresses", all, STR("inet6"));
+    if (!str_eq(js_str(of_public, "family"), STR("inet6")))
+        label_put(t, INSTANCE "public_ipv4", outside);
+    label_put(t, INSTANCE "private_ipv4", inside);
+    label_put_address(t, address, r->m->config->port);
+}
+
+static void put_instances(struct refresh *r)
+{
+    const json_t *servers = r->memory, *addresses = lists_all(r, &addresses_form);
+    for (size_t i = 0; i < json_array_size(servers); i++)
+        put_instance(r, json_array_get(servers, i), addresses);
+}
+
+/* ---- Bare metal ---- */
+
+static void put_machine(struct refresh *r, const json_t *offers, const json_t *systems,
+                        const json_t *s)
+{
+    static const struct label_path paths[] = {
+        { BAREMETAL "id", "id" },
+        { BAREMETAL "name", "name" },
+        { BAREMETAL "zone", "zone" },
+        { BAREMETAL "status", "status" },
+        { BAREMETAL "project_id", "project_id" },
+    };
+    const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))),
+                 *ips = json_object_get(s, "ips");
+    struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
+    for (size_t i = json_array_size(ips); i-- > 0;) {
+        const json_t *ip = json_array_get(ips, i);
+        *(str_eq(js_str(ip, "version"), STR("IPv6")) ? &v6 : &v4) = js_str(ip, "address");
+    }
+    struct label_draft *t = refresh_target(r);
+    label_put_paths(t, paths, ARRAY_LEN(paths), s);
+    label_put(t, BAREMETAL "type", js_str(js_get(offers, js_str(s, "offer_id")), "name"));
+    label_put(t, BAREMETAL "os_name", js_str(system, "name"));
+    label_put(t, BAREMETAL "os_version", js_str(system, "version"));
+    label_put(t, BAREMETAL "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
+    label_put(t, BAREMETAL "public_ipv4", v4);
+    label_put(t, BAREMETAL "public_ipv6", v6);
+    if (v4.n || v6.n)
+        label_put_address(t, v4.n ? v4 : v6, r->m->config->port);
+}
+
+static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
+{
+    static const struct list_form offers = { .items = "offers",
+                                             .count = "total_count",
+                                             .parameter = "page" };
+    static const struct list_form systems = { .items = "os",
+                                              .count = "total_count",
+                                              .parameter = "page" };
+    const struct scaleway_config *c = r->config;
+    struct str base = arena_printf(r->arena, "%.*s/baremetal/v1/zones/%.*s", STR_ARG(c->api_url),
+                                   STR_ARG(c->zone));
+    const struct list_query lists[] = {
+        { .url = servers_url(r, true), .form = &servers_form },
+        { .url = arena_printf(r->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
+        { .url = arena_printf(r->arena, "%.*s/os", STR_ARG(base)), .form = &systems },
+    };
+    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
+    if (next != REFRESH_DONE)
+        return next;
+    const json_t *by_offer = refresh_index(r, lists_items(r, 1), "id");
+    const json_t *by_system = refresh_index(r, lists_items(r, 2), "id");
+    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
+        put_machine(r, by_offer, by_system, json_array_get(lists_items(r, 0), i));
+    return next;
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    const struct scaleway_config *c = r->config;
+    static lists_step *const for_instances[] = { plan_servers, plan_addresses, put_instances,
+                                                 NULL };
+    if (r->round == 0 && !sign_in(r, err))
+        return REFRESH_FAILED;
+    return str_eq(c->role, STR("baremetal")) ? look_for_machines(r, err)
+                                             : lists_walk(r, for_instances, err);
+}
+
+const struct discovery_kind scaleway_kind = {
+    KIND_BIND("scaleway.plain", struct scaleway_config, fields, "scaleway_sd_configs", check),
+    .name = "scaleway",
+    .resolve = resolve,
+    .refresh = refresh,
+};

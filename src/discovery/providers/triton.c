@@ -1,0 +1,97 @@
+/* triton_sd: containers and compute nodes of Triton. */
+#include "discovery/pagination.h"
+#include "discovery/providers/registry.h"
+
+struct triton_config {
+    struct kind_config common;
+    struct str account, role, dns_suffix, endpoint;
+    struct str_list groups;
+    int64_t version;
+};
+
+static const struct bind fields[] = {
+    BIND_STR(struct triton_config, account, "account", "Account.", .always = true),
+    BIND_STR(struct triton_config, role, "role", "container or cn.", .fallback = "container",
+             .always = true),
+    BIND_STR(struct triton_config, dns_suffix, "dns_suffix",
+             "What follows a container's identifier in its name.", .always = true),
+    BIND_STR(struct triton_config, endpoint, "endpoint", "Host of the discovery service.",
+             .always = true),
+    BIND_STRS(struct triton_config, groups, "groups", "Only these groups; all if empty."),
+    KIND_PORT(struct triton_config, "9163"),
+    KIND_REFRESH(struct triton_config, "1m"),
+    BIND_OBJECT(struct triton_config, common.http.tls_config, "tls_config", "TLS to the endpoint.",
+                &http_tls_config_bind),
+    BIND_I64(struct triton_config, version, "version", "Version of the API.", .fallback = "1",
+             .always = true),
+};
+
+static bool require(struct str value, const char *name, struct err *err)
+{
+    return value.n || err_set(err, ERR_INVALID, "triton SD configuration requires %s", name);
+}
+
+static bool check(struct binding *b, void *config, struct err *err)
+{
+    const struct triton_config *c = config;
+    (void)b;
+    if (!str_eq(c->role, STR("container")) && !str_eq(c->role, STR("cn")))
+        return err_set(err, ERR_INVALID,
+                       "triton SD configuration requires role to be 'container' or 'cn'");
+    if (!require(c->account, "an account", err) || !require(c->dns_suffix, "a dns_suffix", err) ||
+        !require(c->endpoint, "an endpoint", err))
+        return false;
+    return c->common.refresh_ms > 0 ||
+           err_set(err, ERR_INVALID,
+                   "triton SD configuration requires RefreshInterval to be a positive integer");
+}
+
+#define META "__meta_triton_"
+
+static struct label_draft *target_of(struct refresh *r, struct str id)
+{
+    const struct triton_config *c = r->config;
+    struct label_draft *t = refresh_target(r);
+    label_putf(t, "__address__", "%.*s.%.*s:%lld", STR_ARG(id), STR_ARG(c->dns_suffix),
+               (long long)c->common.port);
+    return t;
+}
+
+static void put_container(struct refresh *r, const json_t *c)
+{
+    static const struct label_path paths[] = {
+        { META "machine_id", "vm_uuid" },     { META "machine_alias", "vm_alias" },
+        { META "machine_brand", "vm_brand" }, { META "machine_image", "vm_image_uuid" },
+        { META "server_id", "server_uuid" },
+    };
+    struct label_draft *t = target_of(r, js_str(c, "vm_uuid"));
+    label_put_paths(t, paths, ARRAY_LEN(paths), c);
+    label_put(t, META "groups", js_tags(r->arena, json_object_get(c, "groups"), STR(",")));
+}
+
+static void put_node(struct refresh *r, const json_t *c)
+{
+    static const struct label_path paths[] = { { META "machine_id", "server_uuid" },
+                                               { META "machine_alias", "server_hostname" } };
+    label_put_paths(target_of(r, js_str(c, "server_uuid")), paths, ARRAY_LEN(paths), c);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static const struct list_form of_containers = { .items = "containers" },
+                                  of_nodes = { .items = "cns" };
+    const struct triton_config *c = r->config;
+    bool nodes = str_eq(c->role, STR("cn"));
+    struct str url =
+        arena_printf(r->arena, "https://%.*s:%lld/v%lld/%sdiscover", STR_ARG(c->endpoint),
+                     (long long)c->common.port, (long long)c->version, nodes ? "gz/" : "");
+    r->targets.source = url = refresh_url_with(r, url, "groups", refresh_commas(r, c->groups));
+    const struct list_query list = { .url = url, .form = nodes ? &of_nodes : &of_containers };
+    return lists_each(r, &list, 1, nodes ? put_node : put_container, err);
+}
+
+const struct discovery_kind triton_kind = {
+    KIND_BIND("triton.plain", struct triton_config, fields, "triton_sd_configs", check),
+    .name = "triton",
+    .refresh = refresh,
+};

@@ -1,0 +1,59 @@
+/* vultr_sd: instances of Vultr. */
+#include "discovery/pagination.h"
+#include "discovery/providers/registry.h"
+
+struct vultr_config {
+    struct kind_config common;
+};
+
+static const struct bind fields[] = {
+    KIND_HTTP(struct vultr_config),
+    KIND_REFRESH(struct vultr_config, "1m", .always = true),
+    KIND_PORT(struct vultr_config, "80"),
+};
+
+static void put_instance(struct refresh *r, const json_t *i)
+{
+    static const struct label_path paths[] = {
+        { "__meta_vultr_instance_id", "id" },
+        { "__meta_vultr_instance_label", "label" },
+        { "__meta_vultr_instance_os", "os" },
+        { "__meta_vultr_instance_os_id", "os_id" },
+        { "__meta_vultr_instance_region", "region" },
+        { "__meta_vultr_instance_plan", "plan" },
+        { "__meta_vultr_instance_main_ip", "main_ip" },
+        { "__meta_vultr_instance_main_ipv6", "v6_main_ip" },
+        { "__meta_vultr_instance_internal_ip", "internal_ip" },
+        { "__meta_vultr_instance_hostname", "hostname" },
+        { "__meta_vultr_instance_server_status", "server_status" },
+        { "__meta_vultr_instance_vcpu_count", "vcpu_count" },
+        { "__meta_vultr_instance_ram_mb", "ram" },
+        { "__meta_vultr_instance_allowed_bandwidth_gb", "allowed_bandwidth" },
+        { "__meta_vultr_instance_disk_gb", "disk" },
+    };
+    struct label_draft *t = refresh_target(r);
+    label_put_paths(t, paths, ARRAY_LEN(paths), i);
+    label_put_address(t, js_str(i, "main_ip"), r->m->config->port);
+    label_put(t, "__meta_vultr_instance_features",
+              js_tags(r->arena, json_object_get(i, "features"), STR(",")));
+    label_put(t, "__meta_vultr_instance_tags",
+              js_tags(r->arena, json_object_get(i, "tags"), STR(",")));
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    static const struct list_form form = { .items = "instances",
+                                           .next = "meta.links.next",
+                                           .parameter = "cursor" };
+    static const struct list_query lists[] = {
+        { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form }
+    };
+    r->targets.source = STR("Vultr");
+    return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
+}
+
+const struct discovery_kind vultr_kind = {
+    KIND_BIND("vultr.plain", struct vultr_config, fields, "vultr_sd_configs", kind_check_http),
+    .name = "vultr",
+    .refresh = refresh,
+};

@@ -1,0 +1,20 @@
+/* The files of notify/templates/, which the build embeds, parsed into a set. White space is content in them: the outputs are
+ * compared byte for byte (tests/conformance/templates.c). */
+#include "dispatch/notify/default_templates.h"
+
+#include "dispatch/notify/embedded.h"
+
+struct template_set *default_templates_new(void)
+{
+    const struct str files[] = {
+        { (const char *)embedded_receivers_tmpl, sizeof embedded_receivers_tmpl },
+        { (const char *)embedded_email_tmpl, sizeof embedded_email_tmpl },
+    };
+    struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
+    struct err err = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        bool ok = template_set_parse(set, STR_EMPTY, files[i], &err);
+        ASSERT(ok);
+    }
+    return set;
+}

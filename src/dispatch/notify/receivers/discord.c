@@ -1,0 +1,96 @@
+/* Discord: one embed per notification. */
+#include "base/log.h"
+#include "base/url/url.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct discord_config {
+    struct receiver_common common;
+    struct str webhook_url, webhook_url_file; /* secret */
+    struct str content, title, message;       /* (t) */
+    struct str username, avatar_url;          /* not templates */
+};
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct discord_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct discord_config),
+    BIND_SCALAR(struct discord_config, webhook_url, "webhook_url", "Webhook.",
+                &http_secret_url_scalar),
+    BIND_STR(struct discord_config, webhook_url_file, "webhook_url_file",
+             "File of the webhook's URL."),
+    BIND_STR(struct discord_config, content, "content", "Text above the embed.", .templated = true),
+    BIND_STR(struct discord_config, title, "title", "Title.", .templated = true,
+             .fallback = "{{ template \"discord.default.title\" . }}"),
+    BIND_STR(struct discord_config, message, "message", "Text.", .templated = true,
+             .fallback = "{{ template \"discord.default.message\" . }}"),
+    BIND_STR(struct discord_config, username, "username", "Name of the sender."),
+    BIND_STR(struct discord_config, avatar_url, "avatar_url", "URL of the sender's picture."),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct discord_config *c = object;
+    (void)b;
+    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                           err);
+}
+
+/* ---- Sending ---- */
+
+#define TITLE_RUNES_MAX       256
+#define DESCRIPTION_RUNES_MAX 4096
+#define CONTENT_RUNES_MAX     2000
+
+#define COLOR_RED   0x992D22
+#define COLOR_GREEN 0x2ECC71
+
+static bool is_url(struct send_attempt *at, struct str s)
+{
+    struct http_url url;
+    struct err err = { 0 };
+    if (http_url_parse_request(at->arena, s, &url, &err))
+        return true;
+    log_warn("Bad avatar url", LOG_CSTR("integration", "discord"),
+             LOG_STR("receiver", at->n->receiver), LOG_ERR(&err));
+    return false;
+}
+
+static struct str build_body(struct send_attempt *at, struct send_render *r)
+{
+    const struct discord_config *c = at->config;
+    struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
+    struct str description =
+        send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
+    struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
+    struct json_writer *w = send_object(at);
+    jw_kv(w, STR("content"), content);
+    jw_key_array(w, STR("embeds"));
+    jw_object(w);
+    jw_kv(w, STR("title"), title);
+    jw_kv(w, STR("description"), description);
+    jw_kv_i64(w, STR("color"), send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
+    jw_object_end(w);
+    jw_array_end(w);
+    jw_optional(w, STR("username"), c->username);
+    if (c->avatar_url.n > 0 && is_url(at, c->avatar_url))
+        jw_kv(w, STR("avatar_url"), c->avatar_url);
+    return send_object_end(at, w);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct discord_config *c = at->config;
+    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
+    return send_hook_step(at, res, next, why, &hook);
+}
+
+const struct receiver_row discord_row = {
+    .bind = RECEIVER_TYPE("discord.plain", struct discord_config, fields,
+                          .title = "discord_configs", .check = check),
+    .name = "discord",
+    .finish = receiver_finish_http,
+    .step = step,
+};

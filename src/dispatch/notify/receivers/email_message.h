@@ -1,0 +1,42 @@
+/* Parses email addresses (RFC 5322) and writes the headers and MIME bodies of a message.
+ *
+ * Thread: any; pure. */
+#ifndef TOCSIN_DISPATCH_NOTIFY_RECEIVERS_EMAIL_MESSAGE_H
+#define TOCSIN_DISPATCH_NOTIFY_RECEIVERS_EMAIL_MESSAGE_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "base/str.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#define EMAIL_ADDRESSES_MAX 1000
+
+struct email_addresses {
+    const struct str *v; /* bare: a@b */
+    size_t n;
+};
+/* Parses an RFC 5322 address list and returns its addresses in the arena, without display names
+ * and comments. A group contributes its members, so the result can be empty. Fails with ERR_INVALID,
+ * or with ERR_LIMIT for more than EMAIL_ADDRESSES_MAX addresses. */
+MUST_CHECK bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out,
+                                      struct err *err);
+
+/* A header value: as it is, or in encoded words (`=?utf-8?q?...?=`) if it is not plain ASCII. */
+void email_write_word(struct buf *out, struct str value);
+/* A header with its end of line; folded at blanks only where a line would be too long for mail. */
+void email_write_header(struct buf *out, struct str name, struct str value);
+/* Quoted-printable, lines of 76 bytes, ends of line as CRLF. */
+void email_write_quoted(struct buf *out, struct str text);
+
+struct email_part {
+    const char *type; /* "text/plain; charset=UTF-8" */
+    struct str text;
+};
+/* The parts between boundaries, each quoted-printable. */
+void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts,
+                           size_t n);
+
+#endif

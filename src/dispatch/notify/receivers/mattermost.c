@@ -1,0 +1,260 @@
+/* Mattermost: an incoming webhook with the flat fields as the single attachment, or a list of attachments under a text. */
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct mattermost_field {
+    struct str title, value; /* (t) */
+    enum tristate is_short;
+};
+struct mattermost_attachment {
+    struct str fallback, color, pretext, text, author_name, author_link, author_icon, title,
+        title_link; /* (t) */
+    struct mattermost_field *fields;
+    size_t fields_count;
+    struct str thumb_url, footer, footer_icon, image_url; /* (t) */
+};
+struct mattermost_props {
+    struct str card; /* (t) */
+};
+struct mattermost_priority {
+    struct str priority; /* (t) */
+    bool requested_ack, persistent_notifications;
+};
+struct mattermost_config {
+    struct receiver_common common;
+    struct str webhook_url, webhook_url_file; /* secret */
+    struct str channel, username, text;       /* (t) */
+    struct mattermost_attachment
+        flat; /* the attachment fields on the top level; its text is unused */
+    struct str icon_url, icon_emoji; /* (t) */
+    struct mattermost_attachment *attachments;
+    size_t attachments_count;
+    struct str type;                            /* (t) */
+    const struct mattermost_props *props;       /* NULL: none */
+    const struct mattermost_priority *priority; /* NULL: none */
+};
+
+#define TEMPLATE(name) "{{ template \"mattermost.default." name "\" . }}"
+
+static const struct bind field_fields[] = {
+    BIND_STR(struct mattermost_field, title, "title", "Title.", .templated = true,
+             .required = "missing title in Mattermost field configuration"),
+    BIND_STR(struct mattermost_field, value, "value", "Value.", .templated = true,
+             .required = "missing value in Mattermost field configuration"),
+    BIND_TRISTATE(struct mattermost_field, is_short, "short", "Side by side with others."),
+};
+static const struct bind_type field_bind =
+    BIND_TYPE("mattermost.plain", struct mattermost_field, field_fields, .title = "fields");
+
+#define ATTACHMENT(kind_, field_, ...)                                                             \
+    kind_(struct mattermost_attachment, field_, #field_, __VA_ARGS__)
+static const struct bind attachment_fields[] = {
+    ATTACHMENT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true),
+    ATTACHMENT(BIND_STR, color, "Colour of the bar.", .templated = true),
+    ATTACHMENT(BIND_STR, pretext, "Text above.", .templated = true),
+    ATTACHMENT(BIND_STR, text, "Text.", .templated = true),
+    ATTACHMENT(BIND_STR, author_name, "Author.", .templated = true),
+    ATTACHMENT(BIND_STR, author_link, "Link of the author.", .templated = true),
+    ATTACHMENT(BIND_STR, author_icon, "Picture of the author.", .templated = true),
+    ATTACHMENT(BIND_STR, title, "Title.", .templated = true),
+    ATTACHMENT(BIND_STR, title_link, "Link of the title.", .templated = true),
+    ATTACHMENT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+               .go_type = "[]*mattermost.MattermostField"),
+    ATTACHMENT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
+    ATTACHMENT(BIND_STR, footer, "Text below.", .templated = true),
+    ATTACHMENT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
+    ATTACHMENT(BIND_STR, image_url, "URL of an image.", .templated = true),
+};
+static const struct bind_type attachment_bind = BIND_TYPE(
+    "mattermost.plain", struct mattermost_attachment, attachment_fields, .title = "attachments");
+
+static const struct bind props_fields[] = {
+    BIND_STR(struct mattermost_props, card, "card", "Markdown for the side bar.",
+             .templated = true),
+};
+static const struct bind_type props_bind = BIND_TYPE(
+    "mattermost.MattermostProps", struct mattermost_props, props_fields, .title = "props");
+
+static const struct bind priority_fields[] = {
+    BIND_STR(struct mattermost_priority, priority, "priority", "standard, important or urgent.",
+             .templated = true),
+    BIND_BOOL(struct mattermost_priority, requested_ack, "requested_ack",
+              "Ask readers for a sign; not with standard."),
+    BIND_BOOL(struct mattermost_priority, persistent_notifications, "persistent_notifications",
+              "Repeat until read; urgent only."),
+};
+static const struct bind_type priority_bind =
+    BIND_TYPE("mattermost.MattermostPriority", struct mattermost_priority, priority_fields,
+              .title = "priority");
+
+#define ROW(kind_, field_, ...)  kind_(struct mattermost_config, field_, #field_, __VA_ARGS__)
+#define FLAT(kind_, field_, ...) kind_(struct mattermost_config, flat.field_, #field_, __VA_ARGS__)
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct mattermost_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct mattermost_config),
+    ROW(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .inherit = true),
+    ROW(BIND_STR, webhook_url_file, "File of the webhook's URL.", .inherit = true),
+    ROW(BIND_STR, channel, "Channel.", .templated = true),
+    ROW(BIND_STR, username, "Name of the sender.", .templated = true,
+        .fallback = TEMPLATE("username")),
+    ROW(BIND_STR, text, "Text; of the message if there are attachments.", .templated = true,
+        .fallback = TEMPLATE("text")),
+    FLAT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
+         .fallback = TEMPLATE("fallback")),
+    FLAT(BIND_STR, color, "Colour of the bar.", .templated = true, .fallback = TEMPLATE("color")),
+    FLAT(BIND_STR, pretext, "Text above.", .templated = true),
+    FLAT(BIND_STR, author_name, "Author.", .templated = true),
+    FLAT(BIND_STR, author_link, "Link of the author.", .templated = true),
+    FLAT(BIND_STR, author_icon, "Picture of the author.", .templated = true),
+    FLAT(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
+    FLAT(BIND_STR, title_link, "Link of the title.", .templated = true,
+         .fallback = TEMPLATE("titlelink")),
+    FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+         .go_type = "[]*mattermost.MattermostField"),
+    FLAT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
+    FLAT(BIND_STR, footer, "Text below.", .templated = true),
+    FLAT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
+    FLAT(BIND_STR, image_url, "URL of an image.", .templated = true),
+    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true),
+    ROW(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true),
+    ROW(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.",
+        &attachment_bind, .go_type = "[]*mattermost.MattermostAttachment"),
+    ROW(BIND_STR, type, "Type of the post.", .templated = true),
+    ROW(BIND_POINTER, props, "Properties of the post.", &props_bind),
+    ROW(BIND_POINTER, priority, "Priority of the post.", &priority_bind),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct mattermost_config *c = object;
+    (void)b;
+    return receiver_pair(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                         err);
+}
+
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct mattermost_config *c = config;
+    (void)a;
+    receiver_inherit_http(&c->common, global);
+    receiver_inherit_pair(&c->webhook_url, &c->webhook_url_file, global->mattermost_webhook_url,
+                          global->mattermost_webhook_url_file);
+    if (c->webhook_url.n == 0 && c->webhook_url_file.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "missing webhook_url or webhook_url_file on mattermost_config");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define TEXT_RUNES_MAX 16383
+
+static void write_fields(struct json_writer *into, const struct mattermost_attachment *a,
+                         struct send_render *r)
+{
+    struct json_writer *w = send_json(r->at);
+    for (size_t i = 0; i < a->fields_count; i++) {
+        const struct mattermost_field *f = &a->fields[i];
+        jw_object(w);
+        jw_optional(w, STR("title"), send_text(r, f->title));
+        jw_optional(w, STR("value"), send_text(r, f->value));
+        if (f->is_short != TRISTATE_ABSENT)
+            jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_TRUE);
+        jw_object_end(w);
+    }
+    jw_items(into, STR("fields"), w);
+}
+
+static void write_attachment(struct json_writer *w, const struct mattermost_attachment *a,
+                             struct str text, struct send_render *r)
+{
+    jw_object(w);
+    jw_optional(w, STR("fallback"), send_text(r, a->fallback));
+    jw_optional(w, STR("color"), send_text(r, a->color));
+    jw_optional(w, STR("pretext"), send_text(r, a->pretext));
+    jw_optional(w, STR("text"), send_text(r, text));
+    jw_optional(w, STR("author_name"), send_text(r, a->author_name));
+    jw_optional(w, STR("author_link"), send_text(r, a->author_link));
+    jw_optional(w, STR("author_icon"), send_text(r, a->author_icon));
+    jw_optional(w, STR("title"), send_text(r, a->title));
+    jw_optional(w, STR("title_link"), send_text(r, a->title_link));
+    write_fields(w, a, r);
+    jw_optional(w, STR("thumb_url"), send_text(r, a->thumb_url));
+    jw_optional(w, STR("footer"), send_text(r, a->footer));
+    jw_optional(w, STR("footer_icon"), send_text(r, a->footer_icon));
+    jw_optional(w, STR("image_url"), send_text(r, a->image_url));
+    jw_object_end(w);
+}
+
+static void write_attachments(struct json_writer *w, const struct mattermost_config *c,
+                              struct send_render *r)
+{
+    jw_key_array(w, STR("attachments"));
+    if (c->attachments_count == 0)
+        write_attachment(w, &c->flat, c->text, r);
+    for (size_t i = 0; i < c->attachments_count; i++)
+        write_attachment(w, &c->attachments[i], c->attachments[i].text, r);
+    jw_array_end(w);
+}
+
+/* Only urgent messages may persist, standard ones need no acknowledgement. */
+static void write_priority(struct json_writer *w, const struct mattermost_priority *p,
+                           struct send_render *r)
+{
+    struct str text = arena_lower(r->at->arena, send_text(r, p->priority));
+    bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
+    if (!urgent && !important)
+        text = STR("standard");
+    jw_key_object(w, STR("priority"));
+    jw_kv(w, STR("priority"), text);
+    jw_flag(w, STR("requested_ack"), p->requested_ack && (urgent || important));
+    jw_flag(w, STR("persistent_notifications"), p->persistent_notifications && urgent);
+    jw_object_end(w);
+}
+
+static struct str build_body(struct send_attempt *at, struct send_render *r)
+{
+    const struct mattermost_config *c = at->config;
+    struct json_writer *w = send_object(at);
+    struct str channel = send_keep_channel(at, send_text(r, c->channel));
+    if (c->attachments_count > 0)
+        jw_optional(w, STR("text"),
+                    send_cut_runes(at, send_text(r, c->text), TEXT_RUNES_MAX, "text"));
+    jw_optional(w, STR("channel"), channel);
+    jw_optional(w, STR("username"), send_text(r, c->username));
+    jw_optional(w, STR("icon_url"), send_text(r, c->icon_url));
+    jw_optional(w, STR("icon_emoji"), send_text(r, c->icon_emoji));
+    write_attachments(w, c, r);
+    jw_optional(w, STR("type"), send_text(r, c->type));
+    if (c->props && c->props->card.n > 0) {
+        jw_key_object(w, STR("props"));
+        jw_optional(w, STR("card"), send_text(r, c->props->card));
+        jw_object_end(w);
+    }
+    if (c->priority && c->priority->priority.n > 0)
+        write_priority(w, c->priority, r);
+    return send_object_end(at, w);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct mattermost_config *c = at->config;
+    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
+    enum send_verdict verdict = send_hook_step(at, res, next, why, &hook);
+    if (verdict == SEND_REQUEST && next->url.n == 0)
+        return send_fail(why, SEND_REASON_OTHER, "webhook url missing");
+    return res && res->arrived ? send_name_channel(at, why, verdict) : verdict;
+}
+
+const struct receiver_row mattermost_row = {
+    .bind = RECEIVER_TYPE("mattermost.plain", struct mattermost_config, fields,
+                          .title = "mattermost_configs", .check = check),
+    .name = "mattermost",
+    .finish = finish,
+    .step = step,
+};

@@ -1,0 +1,69 @@
+/* Microsoft Teams by connectors: one message card. */
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct msteams_config {
+    struct receiver_common common;
+    struct str webhook_url, webhook_url_file; /* secret */
+    struct str title, summary, text;          /* (t) */
+};
+
+#define TEMPLATE(name) "{{ template \"msteams.default." name "\" . }}"
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct msteams_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct msteams_config),
+    BIND_SCALAR(struct msteams_config, webhook_url, "webhook_url", "Connector.",
+                &http_secret_url_scalar),
+    BIND_STR(struct msteams_config, webhook_url_file, "webhook_url_file",
+             "File of the connector's URL."),
+    BIND_STR(struct msteams_config, title, "title", "Title.", .templated = true,
+             .fallback = TEMPLATE("title")),
+    BIND_STR(struct msteams_config, summary, "summary", "Summary.", .templated = true,
+             .fallback = TEMPLATE("summary")),
+    BIND_STR(struct msteams_config, text, "text", "Text.", .templated = true,
+             .fallback = TEMPLATE("text")),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct msteams_config *c = object;
+    (void)b;
+    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                           err);
+}
+
+/* ---- Sending ---- */
+
+static struct str build_body(struct send_attempt *at, struct send_render *r)
+{
+    const struct msteams_config *c = at->config;
+    struct str title = send_text(r, c->title), text = send_text(r, c->text),
+               summary = send_text(r, c->summary);
+    struct json_writer *w = send_object(at);
+    jw_kv(w, STR("@context"), STR("http://schema.org/extensions"));
+    jw_kv(w, STR("type"), STR("MessageCard"));
+    jw_kv(w, STR("title"), title);
+    jw_kv(w, STR("summary"), summary);
+    jw_kv(w, STR("text"), text);
+    jw_kv(w, STR("themeColor"), send_is_firing(at) ? STR("8C1A1A") : STR("2DC72D"));
+    return send_object_end(at, w);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct msteams_config *c = at->config;
+    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
+    return send_hook_step(at, res, next, why, &hook);
+}
+
+const struct receiver_row msteams_row = {
+    .bind = RECEIVER_TYPE("msteams.plain", struct msteams_config, fields,
+                          .title = "msteams_configs", .check = check),
+    .name = "msteams",
+    .finish = receiver_finish_http,
+    .step = step,
+};

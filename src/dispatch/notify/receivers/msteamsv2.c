@@ -1,0 +1,86 @@
+/* Microsoft Teams by workflows: one adaptive card. */
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct msteamsv2_config {
+    struct receiver_common common;
+    struct str webhook_url, webhook_url_file; /* secret */
+    struct str title, text;                   /* (t) */
+};
+
+#define TEMPLATE(name) "{{ template \"msteamsv2.default." name "\" . }}"
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct msteamsv2_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct msteamsv2_config),
+    BIND_SCALAR(struct msteamsv2_config, webhook_url, "webhook_url", "Workflow.",
+                &http_secret_url_scalar),
+    BIND_STR(struct msteamsv2_config, webhook_url_file, "webhook_url_file",
+             "File of the workflow's URL."),
+    BIND_STR(struct msteamsv2_config, title, "title", "Title.", .templated = true,
+             .fallback = TEMPLATE("title")),
+    BIND_STR(struct msteamsv2_config, text, "text", "Text.", .templated = true,
+             .fallback = TEMPLATE("text")),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct msteamsv2_config *c = object;
+    (void)b;
+    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file",
+                           err);
+}
+
+/* Upstream's exception: HTTP settings of its own still go through the global proxy. */
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct msteamsv2_config *c = config;
+    struct http_client_config *own = c->common.http_config;
+    (void)a;
+    (void)err;
+    if (own && !own->proxy.proxy_url.p)
+        own->proxy.proxy_url = global->http_config->proxy.proxy_url;
+    receiver_inherit_http(&c->common, global);
+    return true;
+}
+
+/* ---- Sending ---- */
+
+/* Of a title, its colour, and a text. */
+#define CARD                                                                                       \
+    "{\"type\":\"message\",\"attachments\":[{\"contentType\":\"application/"                       \
+    "vnd.microsoft.card.adaptive\","                                                               \
+    "\"contentUrl\":null,\"content\":{\"$schema\":\"http://adaptivecards.io/schemas/"              \
+    "adaptive-card.json\","                                                                        \
+    "\"type\":\"AdaptiveCard\",\"version\":\"1.2\",\"body\":["                                     \
+    "{\"type\":\"TextBlock\",\"text\":%s,\"weight\":\"Bolder\",\"size\":\"Medium\",\"wrap\":true," \
+    "\"style\":\"heading\",\"color\":\"%s\"},"                                                     \
+    "{\"type\":\"TextBlock\",\"text\":%s,\"wrap\":true}],"                                         \
+    "\"msteams\":{\"width\":\"full\"}}}]}\n"
+
+static struct str build_body(struct send_attempt *at, struct send_render *r)
+{
+    const struct msteamsv2_config *c = at->config;
+    struct str title = send_text(r, c->title), text = send_text(r, c->text);
+    return arena_printf(at->arena, CARD, send_quote(at, title),
+                        send_is_firing(at) ? "Attention" : "Good", send_quote(at, text));
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct msteamsv2_config *c = at->config;
+    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
+    return send_hook_step(at, res, next, why, &hook);
+}
+
+const struct receiver_row msteamsv2_row = {
+    .bind = RECEIVER_TYPE("msteamsv2.plain", struct msteamsv2_config, fields,
+                          .title = "msteamsv2_configs", .check = check),
+    .name = "msteamsv2",
+    .finish = finish,
+    .step = step,
+};

@@ -1,0 +1,136 @@
+/* Pushover: everything in the query of one POST. */
+#include "base/url/url.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct pushover_config {
+    struct receiver_common common;
+    struct str user_key, user_key_file, token, token_file;              /* secrets (t) */
+    struct str title, message, url, url_title, device, sound, priority; /* (t) */
+    int64_t retry_ns, expire_ns, ttl_ns;
+    bool html, monospace;
+};
+
+#define TEMPLATE(name) "{{ template \"pushover.default." name "\" . }}"
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct pushover_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct pushover_config),
+    BIND_SECRET(struct pushover_config, user_key, "user_key", "Key of the user or group.",
+                .templated = true),
+    BIND_STR(struct pushover_config, user_key_file, "user_key_file", "File of the user key."),
+    BIND_SECRET(struct pushover_config, token, "token", "Token of the application.",
+                .templated = true),
+    BIND_STR(struct pushover_config, token_file, "token_file", "File of the token."),
+    BIND_STR(struct pushover_config, title, "title", "Title.", .templated = true,
+             .fallback = TEMPLATE("title")),
+    BIND_STR(struct pushover_config, message, "message", "Text.", .templated = true,
+             .fallback = TEMPLATE("message")),
+    BIND_STR(struct pushover_config, url, "url", "Link.", .templated = true,
+             .fallback = TEMPLATE("url")),
+    BIND_STR(struct pushover_config, url_title, "url_title", "Text of the link.",
+             .templated = true),
+    BIND_STR(struct pushover_config, device, "device", "Device to send to.", .templated = true),
+    BIND_STR(struct pushover_config, sound, "sound", "Sound to play.", .templated = true),
+    BIND_STR(struct pushover_config, priority, "priority", "Priority, -2 to 2.", .templated = true,
+             .fallback = "{{ if eq .Status \"firing\" }}2{{ else }}0{{ end }}"),
+    BIND_SCALAR(struct pushover_config, retry_ns, "retry",
+                "How often an emergency is repeated to the user.", &go_duration_scalar,
+                .go_type = "pushover.duration", .fallback = "1m"),
+    BIND_SCALAR(struct pushover_config, expire_ns, "expire", "How long it is repeated.",
+                &go_duration_scalar, .go_type = "pushover.duration", .fallback = "1h"),
+    BIND_SCALAR(struct pushover_config, ttl_ns, "ttl", "When the message vanishes; 0: never.",
+                &go_duration_scalar, .go_type = "pushover.duration"),
+    BIND_BOOL(struct pushover_config, html, "html", "The message is HTML."),
+    BIND_BOOL(struct pushover_config, monospace, "monospace", "Monospaced text."),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct pushover_config *c = object;
+    (void)b;
+    if (!receiver_one_of(c->user_key, "user_key", c->user_key_file, "user_key_file", err) ||
+        !receiver_one_of(c->token, "token", c->token_file, "token_file", err))
+        return false;
+    if (c->html && c->monospace)
+        return err_set(err, ERR_INVALID, "at most one of monospace & html must be configured");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define TITLE_RUNES_MAX   250
+#define MESSAGE_RUNES_MAX 1024
+#define URL_RUNES_MAX     512
+
+#define API_URL "https://api.pushover.net/1/messages.json"
+
+static void add_seconds(struct buf *query, const char *name, int64_t ns)
+{
+    buf_printf(query, "&%s=%lld", name, (long long)(ns / 1000000000));
+}
+
+/* Rendered in upstream's order; written by name, as Go's url.Values are. */
+static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user,
+                            struct str token)
+{
+    struct str title = send_cut_runes(r->at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
+    struct str message = c->html ? send_html(r, c->message) : send_text(r, c->message);
+    message = str_trim(send_cut_runes(r->at, message, MESSAGE_RUNES_MAX, "message"));
+    struct str url = send_cut_runes(r->at, send_text(r, c->url), URL_RUNES_MAX, "URL");
+    struct str url_title = send_text(r, c->url_title), priority = send_text(r, c->priority);
+    struct buf b = { 0 };
+    buf_c(&b, API_URL "?device=");
+    http_query_escape(&b, send_text(r, c->device));
+    add_seconds(&b, "expire", c->expire_ns);
+    if (c->html)
+        http_form_add(&b, "html", STR("1"));
+    http_form_add(&b, "message",
+                  message.n > 0 ? message : STR("(no details)")); /* Pushover rejects empty ones */
+    if (c->monospace)
+        http_form_add(&b, "monospace", STR("1"));
+    http_form_add(&b, "priority", priority);
+    add_seconds(&b, "retry", c->retry_ns);
+    http_form_add(&b, "sound", send_text(r, c->sound));
+    http_form_add(&b, "title", title);
+    http_form_add(&b, "token", token);
+    if (c->ttl_ns / 1000000000 > 0)
+        add_seconds(&b, "ttl", c->ttl_ns);
+    http_form_add(&b, "url", url);
+    http_form_add(&b, "url_title", url_title);
+    http_form_add(&b, "user", user);
+    return arena_str_take(r->at->arena, &b);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct pushover_config *c = at->config;
+    if (res)
+        return send_check_status(res, 0, res->body, why);
+    struct send_render r;
+    struct str user = c->user_key, token = c->token;
+    send_render_init(&r, at, 0);
+    if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file", why) ||
+        !send_secret(at, &token, c->token_file, false, "read token_file", why))
+        return SEND_FAIL;
+    user = send_text(&r, user);
+    struct str url = build_url(&r, c, user, send_text(&r, token));
+    if (r.failed)
+        return send_template_failed(why, &r, "");
+    *next = (struct send_request){
+        .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true
+    };
+    send_header(next, STR("Content-Type"), STR("text/plain"));
+    return SEND_REQUEST;
+}
+
+const struct receiver_row pushover_row = {
+    .bind = RECEIVER_TYPE("pushover.plain", struct pushover_config, fields,
+                          .title = "pushover_configs", .check = check),
+    .name = "pushover",
+    .finish = receiver_finish_http,
+    .step = step,
+};

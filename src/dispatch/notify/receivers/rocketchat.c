@@ -1,0 +1,252 @@
+/* Rocket.Chat: one attachment by chat.postMessage. */
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct rocketchat_field {
+    enum tristate is_short;
+    struct str title, value; /* (t) */
+};
+struct rocketchat_action {
+    struct str type, text, url, image_url; /* (t) */
+    bool is_webview;
+    struct str webview_height_ratio, msg; /* msg is (t) */
+    bool msg_in_chat_window;
+    struct str msg_processing_type;
+};
+struct rocketchat_config {
+    struct receiver_common common;
+    struct str api_url;
+    struct str token_id, token_id_file, token,
+        token_file; /* secrets; both of a pair may be set: the file is used */
+    struct str token_id_loaded, token_loaded; /* what the files held when they were loaded */
+    struct str channel, color, title, title_link, text; /* (t) */
+    struct rocketchat_field *fields;
+    size_t fields_count;
+    bool short_fields;
+    struct str emoji, icon_url, image_url, thumb_url; /* (t) */
+    bool link_names;
+    struct rocketchat_action *actions;
+    size_t actions_count;
+};
+
+#define TEMPLATE(name) "{{ template \"rocketchat.default." name "\" . }}"
+
+/* Upstream gives these two types no names for YAML: a key is the Go name in small letters, and zero values are shown. */
+static const struct bind field_fields[] = {
+    BIND_TRISTATE(struct rocketchat_field, is_short, "short",
+                  "Side by side with others; short_fields if absent.", .always = true),
+    BIND_STR(struct rocketchat_field, title, "title", "Title.", .templated = true, .always = true),
+    BIND_STR(struct rocketchat_field, value, "value", "Value.", .templated = true, .always = true),
+};
+static const struct bind_type field_bind =
+    BIND_TYPE("rocketchat.RocketchatAttachmentField", struct rocketchat_field, field_fields,
+              .title = "fields");
+
+static const struct bind action_fields[] = {
+    BIND_STR(struct rocketchat_action, type, "type", "Kind of action; button.", .templated = true,
+             .always = true),
+    BIND_STR(struct rocketchat_action, text, "text", "Label.", .templated = true, .always = true),
+    BIND_STR(struct rocketchat_action, url, "url", "Link.", .templated = true, .always = true),
+    BIND_STR(struct rocketchat_action, image_url, "imageurl", "URL of an image.",
+             .inactive = "it is never sent, as upstream", .always = true),
+    BIND_BOOL(struct rocketchat_action, is_webview, "iswebview", "Open in a web view.",
+              .inactive = "it is never sent, as upstream", .always = true),
+    BIND_STR(struct rocketchat_action, webview_height_ratio, "webviewheightratio",
+             "Height of the web view.", .inactive = "it is never sent, as upstream",
+             .always = true),
+    BIND_STR(struct rocketchat_action, msg, "msg", "Message that the button sends.",
+             .templated = true, .always = true),
+    BIND_BOOL(struct rocketchat_action, msg_in_chat_window, "msginchatwindow",
+              "Show the message in the chat.", .inactive = "it is never sent, as upstream",
+              .always = true),
+    BIND_STR(struct rocketchat_action, msg_processing_type, "msgprocessingtype",
+             "How the message is processed.", .inactive = "it is never sent, as upstream",
+             .always = true),
+};
+static const struct bind_type action_bind =
+    BIND_TYPE("rocketchat.RocketchatAttachmentAction", struct rocketchat_action, action_fields,
+              .title = "actions");
+
+#define ROW(kind_, field_, ...) kind_(struct rocketchat_config, field_, #field_, __VA_ARGS__)
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct rocketchat_config, "false"),
+    RECEIVER_HTTP_CONFIG(struct rocketchat_config),
+    ROW(BIND_SCALAR, api_url, "Rocket.Chat server.", &http_url_scalar, .inherit = true),
+    ROW(BIND_SECRET, token_id, "User identifier.", .inherit = true),
+    ROW(BIND_STR, token_id_file, "File of the user identifier; read at load.", .inherit = true),
+    ROW(BIND_SECRET, token, "Token.", .inherit = true),
+    ROW(BIND_STR, token_file, "File of the token; read at load.", .inherit = true),
+    ROW(BIND_STR, channel, "Channel.", .templated = true),
+    ROW(BIND_STR, color, "Colour of the bar.", .templated = true,
+        .fallback = "{{ if eq .Status \"firing\" }}red{{ else }}green{{ end }}"),
+    ROW(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
+    ROW(BIND_STR, title_link, "Link of the title.", .templated = true,
+        .fallback = TEMPLATE("titlelink")),
+    ROW(BIND_STR, text, "Text.", .templated = true, .fallback = TEMPLATE("text")),
+    ROW(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+        .go_type = "[]*rocketchat.RocketchatAttachmentField"),
+    ROW(BIND_BOOL, short_fields, "Fields side by side.", .always = true),
+    ROW(BIND_STR, emoji, "Emoji as the sender's picture.", .templated = true,
+        .fallback = TEMPLATE("emoji")),
+    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
+        .fallback = TEMPLATE("iconurl")),
+    ROW(BIND_STR, image_url, "URL of an image.", .templated = true),
+    ROW(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
+    ROW(BIND_BOOL, link_names, "Turn names into links; never sent, as upstream.", .always = true),
+    ROW(BIND_LIST, actions, "Buttons.", &action_bind,
+        .go_type = "[]*rocketchat.RocketchatAttachmentAction"),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct rocketchat_config *c = object;
+    (void)b;
+    return receiver_pair(c->token, "token", c->token_file, "token_file", err) &&
+           receiver_pair(c->token_id, "token_id", c->token_id_file, "token_id_file", err);
+}
+
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct rocketchat_config *c = config;
+    (void)a;
+    receiver_inherit_http(&c->common, global);
+    if (!receiver_inherit_url(&c->api_url, global->rocketchat_api_url,
+                              "no global Rocketchat API URL set", err))
+        return false;
+    receiver_inherit_members(&c->token_id, &c->token_id_file, global->rocketchat_token_id,
+                             global->rocketchat_token_id_file);
+    if (c->token_id.n == 0 && c->token_id_file.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "no global Rocketchat TokenID set either inline or in a file");
+    receiver_inherit_members(&c->token, &c->token_file, global->rocketchat_token,
+                             global->rocketchat_token_file);
+    if (c->token.n == 0 && c->token_file.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "no global Rocketchat Token set either inline or in a file");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define TITLE_RUNES_MAX 1024
+
+static void write_fields(struct json_writer *into, const struct rocketchat_config *c,
+                         struct send_render *r)
+{
+    struct json_writer *w = send_json(r->at);
+    for (size_t i = 0; i < c->fields_count; i++) {
+        const struct rocketchat_field *f = &c->fields[i];
+        jw_object(w);
+        jw_kv_bool(w, STR("short"),
+                   f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+        jw_optional(w, STR("title"), send_text(r, f->title));
+        jw_optional(w, STR("value"), send_text(r, f->value));
+        jw_object_end(w);
+    }
+    jw_items(into, STR("fields"), w);
+}
+
+/* Of what a button can have, upstream sends this much. */
+static void write_actions(struct json_writer *into, const struct rocketchat_config *c,
+                          struct send_render *r)
+{
+    struct json_writer *w = send_json(r->at);
+    for (size_t i = 0; i < c->actions_count; i++) {
+        jw_object(w);
+        jw_kv(w, STR("type"), STR("button"));
+        jw_optional(w, STR("text"), send_text(r, c->actions[i].text));
+        jw_optional(w, STR("url"), send_text(r, c->actions[i].url));
+        jw_kv_bool(w, STR("is_webview"), false);
+        jw_optional(w, STR("msg"), send_text(r, c->actions[i].msg));
+        jw_kv_bool(w, STR("msg_in_chat_window"), false);
+        jw_object_end(w);
+    }
+    jw_items(into, STR("actions"), w);
+}
+
+static struct str build_body(struct send_attempt *at, const struct rocketchat_config *c,
+                             struct send_render *r)
+{
+    struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
+    struct json_writer *w = send_object(at);
+    jw_optional(w, STR("channel"), send_keep_channel(at, send_text(r, c->channel)));
+    jw_optional(w, STR("emoji"), send_text(r, c->emoji));
+    jw_optional(w, STR("avatar"), send_text(r, c->icon_url));
+    jw_key_array(w, STR("attachments"));
+    jw_object(w);
+    jw_optional(w, STR("title"), title);
+    jw_optional(w, STR("title_link"), send_text(r, c->title_link));
+    jw_optional(w, STR("text"), send_text(r, c->text));
+    jw_optional(w, STR("image_url"), send_text(r, c->image_url));
+    jw_optional(w, STR("thumb_url"), send_text(r, c->thumb_url));
+    jw_optional(w, STR("color"), send_text(r, c->color));
+    write_fields(w, c, r);
+    write_actions(w, c, r);
+    jw_object_end(w);
+    jw_array_end(w);
+    return send_object_end(at, w);
+}
+
+static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
+                               struct send_error *why)
+{
+    struct str error = STR_EMPTY;
+    struct err err = { 0 };
+    bool done = false;
+    const struct json_member members[] = { { "success", .flag = &done },
+                                           { "error", .text = &error },
+                                           { 0 } };
+    if (res->status / 100 != 2)
+        return send_check_status(res, 0, res->body, why);
+    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
+        return send_unreadable_json(why, res->body, &err);
+    return done ? SEND_DONE
+                : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s",
+                            STR_ARG(error));
+}
+
+/* Upstream reads them with the configuration. */
+static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
+{
+    struct rocketchat_config *c = config;
+    return receiver_load_secret(env, a, c->token_file, "could not read token_file",
+                                &c->token_loaded, err) &&
+           receiver_load_secret(env, a, c->token_id_file, "could not read token_id_file",
+                                &c->token_id_loaded, err);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct rocketchat_config *c = at->config;
+    if (res && !res->arrived)
+        return send_no_answer(res, why, NULL, 0);
+    if (res)
+        return send_name_channel(at, why, judge(at, res, why));
+    struct send_render r;
+    send_render_init(&r, at, 0);
+    struct str body = build_body(at, c, &r);
+    if (r.failed)
+        return send_template_failed(why, &r, "");
+    send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")),
+                   body);
+    next->secrets[0] = c->token_file.n > 0 ? c->token_loaded : c->token;
+    next->secrets[1] = c->token_id_file.n > 0 ? c->token_id_loaded : c->token_id;
+    send_header(next, STR("X-Auth-Token"), next->secrets[0]);
+    send_header(next, STR("X-User-Id"), next->secrets[1]);
+    return SEND_REQUEST;
+}
+
+const struct receiver_row rocketchat_row = {
+    .bind = RECEIVER_TYPE("rocketchat.plain", struct rocketchat_config, fields,
+                          .title = "rocketchat_configs", .check = check),
+    .name = "rocketchat",
+    .reads_success = true,
+    .finish = finish,
+    .step = step,
+    .load = load,
+};

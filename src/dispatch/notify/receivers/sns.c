@@ -1,0 +1,230 @@
+/* AWS SNS: Publish by the query protocol, signed. Every failure but a refusal by status is retried, template errors
+ * included, as upstream. */
+#include "base/url/url.h"
+#include "base/utf8.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+#include "io/auth/aws.h"
+
+#include <stdio.h>
+
+/* ---- Configuration; (t): a template ---- */
+
+struct sns_config {
+    struct receiver_common common;
+    struct str api_url; /* (t) */
+    struct sigv4_config sigv4;
+    struct str topic_arn, phone_number, target_arn, subject, message; /* (t) */
+    struct str_map attributes;                                        /* both sides (t) */
+    bool use_aws_http_client;
+};
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct sns_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct sns_config),
+    BIND_STR(struct sns_config, api_url, "api_url", "API of SNS; else that of the region.",
+             .templated = true),
+    BIND_OBJECT(struct sns_config, sigv4, "sigv4", "Credentials of AWS.", &sigv4_config_bind,
+                .always = true, .afresh = true),
+    BIND_STR(struct sns_config, topic_arn, "topic_arn", "Topic to publish to.", .templated = true),
+    BIND_STR(struct sns_config, phone_number, "phone_number", "Phone to send to.",
+             .templated = true),
+    BIND_STR(struct sns_config, target_arn, "target_arn", "Mobile endpoint to send to.",
+             .templated = true),
+    BIND_STR(struct sns_config, subject, "subject", "Subject for mail endpoints.",
+             .templated = true, .fallback = "{{ template \"sns.default.subject\" . }}"),
+    BIND_STR(struct sns_config, message, "message", "Text.", .templated = true,
+             .fallback = "{{ template \"sns.default.message\" . }}"),
+    BIND_STR_MAP(struct sns_config, attributes, "attributes", "Attributes of the message.",
+                 .templated = true),
+    BIND_BOOL(struct sns_config, use_aws_http_client, "use_aws_http_client",
+              "Use the AWS client's own HTTP settings.",
+              .inactive = "accepted, but there is one HTTP client, which http_config is for"),
+};
+
+/* A parity test, as upstream: one of the three, or all of them. */
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    const struct sns_config *c = object;
+    (void)b;
+    if (((c->target_arn.n == 0) != (c->topic_arn.n == 0)) != (c->phone_number.n == 0))
+        return err_set(
+            err, ERR_INVALID,
+            "must provide either a Target ARN, Topic ARN, or Phone Number for SNS config");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define MESSAGE_BYTES_MAX (256 * 1024)
+#define SMS_BYTES_MAX     1600
+#define CACHE_AGE_MS      (24 * 60 * 60 * 1000)
+
+enum { STATE_CREDENTIALS, STATE_PUBLISH };
+
+struct memory {
+    struct str endpoint, body;
+    struct aws_credentials credentials;
+};
+
+/* ---- the form ---- */
+
+static struct str field(struct send_render *r, const char *name, struct str text)
+{
+    return send_field(r, text, "execute '%s' template", name);
+}
+
+static void write_attributes(struct arena *a, struct buf *b, struct str_pair *v, size_t n)
+{
+    str_map_sort(v, n);
+    for (size_t i = 0; i < n; i++) {
+        const char *entry = arena_printf(a, "MessageAttributes.entry.%zu", i + 1).p;
+        http_form_add(b, arena_printf(a, "%s.Name", entry).p, v[i].key);
+        http_form_add(b, arena_printf(a, "%s.Value.DataType", entry).p, STR("String"));
+        http_form_add(b, arena_printf(a, "%s.Value.StringValue", entry).p, v[i].value);
+    }
+}
+
+/* Empty: the message is no UTF-8. What else fails is left in the render. */
+static struct str build_body(struct send_attempt *at, const struct sns_config *c,
+                             struct send_render *r)
+{
+    size_t n = c->attributes.n, limit = c->phone_number.n > 0 ? SMS_BYTES_MAX : MESSAGE_BYTES_MAX;
+    struct str_pair *attributes = arena_alloc_array(at->arena, n + 1, sizeof *attributes);
+    struct buf b = { 0 };
+    for (size_t i = 0; i < n; i++) {
+        attributes[i].key = field(r, "attributes", c->attributes.v[i].key);
+        attributes[i].value = field(r, "attributes", c->attributes.v[i].value);
+    }
+    struct str topic = field(r, "topic_arn", c->topic_arn),
+               phone = field(r, "phone_number", c->phone_number);
+    struct str target = field(r, "target_arn", c->target_arn),
+               message = field(r, "message", c->message);
+    if (!utf8_valid(message))
+        return STR_EMPTY;
+    if (message.n > limit)
+        attributes[n++] = (struct str_pair){ STR("truncated"), STR("true") };
+    http_form_add(&b, "Action", STR("Publish"));
+    http_form_add(&b, "Message", str_sub(message, 0, limit));
+    write_attributes(at->arena, &b, attributes, n);
+    if (str_ends(topic, STR(".fifo"))) {
+        http_form_add(&b, "MessageDeduplicationId", send_group_id(at));
+        http_form_add(&b, "MessageGroupId", send_group_id(at));
+    }
+    if (c->phone_number.n > 0)
+        http_form_add(&b, "PhoneNumber", phone);
+    if (c->subject.n > 0)
+        http_form_add(&b, "Subject", field(r, "subject", c->subject));
+    if (c->target_arn.n > 0)
+        http_form_add(&b, "TargetArn", target);
+    if (c->topic_arn.n > 0)
+        http_form_add(&b, "TopicArn", topic);
+    http_form_add(&b, "Version", STR("2010-03-31"));
+    return arena_str_take(at->arena, &b);
+}
+
+/* ---- what the credentials may know ---- */
+
+static struct str environment(void *arg, const char *name)
+{
+    const struct send_attempt *at = arg;
+    return at->env->environment ? at->env->environment(name) : STR_EMPTY;
+}
+
+static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
+{
+    return send_read_file(arg, path, false, text, err);
+}
+
+static struct str recall(void *arg, struct str key)
+{
+    const struct send_attempt *at = arg;
+    return send_cache_get(at->cache, key, at->now, CACHE_AGE_MS);
+}
+
+static void remember(void *arg, struct str key, struct str value)
+{
+    const struct send_attempt *at = arg;
+    send_cache_put(at->cache, key, value, at->now);
+}
+
+/* ---- the attempt ---- */
+
+/* SEND_DONE: all is there but the credentials. */
+static enum send_verdict prepare(struct send_attempt *at, const struct aws_world *w,
+                                 struct send_error *why)
+{
+    const struct sns_config *c = at->config;
+    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
+    struct send_render r;
+    send_render_init(&r, at, 0);
+    struct str url = field(&r, "api_url", c->api_url), region = aws_region(w, c->sigv4.region);
+    if (!r.failed && region.n == 0)
+        return send_retry(
+            why, SEND_REASON_OTHER,
+            "region not configured in sns.sigv4.region or in default credentials chain");
+    m->body = build_body(at, c, &r);
+    if (r.failed)
+        return send_retry(why, SEND_REASON_CLIENT, "%s", r.err.text);
+    if (m->body.n == 0)
+        return send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
+    url = url.n > 0 ? url : aws_endpoint(w, "SNS");
+    m->endpoint = aws_url(at->arena, url.n > 0 ? url : aws_service_url(w, "sns", region));
+    m->credentials = (struct aws_credentials){ .config = &c->sigv4,
+                                               .http = c->common.http_config,
+                                               .region = region };
+    at->state = STATE_CREDENTIALS;
+    return SEND_DONE;
+}
+
+static enum send_verdict judge(const struct send_response *res, struct send_error *why)
+{
+    return send_check_status(res, 0, aws_element(res->body, "Message"), why);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct aws_world w = { at->arena, at->now, at, environment, read_file, recall, remember };
+    struct aws_request q;
+    struct err err = { 0 };
+    if (res && at->state == STATE_PUBLISH)
+        return judge(res, why);
+    if (!res && prepare(at, &w, why) != SEND_DONE)
+        return SEND_RETRY;
+    struct memory *m = at->memory;
+    struct aws_credentials *c = &m->credentials;
+    enum aws_step step =
+        res ? aws_credentials_answer(
+                  c, &w, &(struct aws_answer){ res->arrived, res->status, res->body, res->err }, &q,
+                  &err)
+            : aws_credentials_start(c, &w, &q, &err);
+    if (res && step == AWS_REFUSED) {
+        (void)judge(res, why);
+        return SEND_RETRY;
+    }
+    if (step == AWS_DONE) {
+        at->state = STATE_PUBLISH;
+        step = aws_signed_post(&w, &c->value, c->region, "sns", c->http, m->endpoint, m->body, &q,
+                               &err)
+                   ? AWS_ASK
+                   : AWS_FAILED;
+    }
+    if (step != AWS_ASK)
+        return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+    *next = (struct send_request){
+        .method = q.method, .url = q.url, .body = q.body, .http = q.http, .timeout_ms = q.timeout_ms
+    };
+    for (size_t i = 0; i < q.headers_count; i++)
+        send_header(next, q.headers[i].name, q.headers[i].value);
+    return SEND_REQUEST;
+}
+
+const struct receiver_row sns_row = {
+    .bind = RECEIVER_TYPE("sns.plain", struct sns_config, fields, .title = "sns_configs",
+                          .check = check),
+    .name = "sns",
+    .reads_success = true,
+    .finish = receiver_finish_http,
+    .step = step,
+};

@@ -1,0 +1,195 @@
+/* Telegram: one message by the bot API. */
+#include "base/json/reader.h"
+#include "base/num.h"
+#include "base/utf8.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct telegram_config {
+    struct receiver_common common;
+    struct str api_url;
+    struct str bot_token, bot_token_file; /* secret */
+    int64_t chat_id;
+    struct str chat_id_file;
+    int64_t message_thread_id;
+    struct str message; /* (t) */
+    bool disable_notifications;
+    struct str parse_mode; /* Markdown, MarkdownV2, HTML or empty */
+};
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct telegram_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct telegram_config),
+    BIND_SCALAR(struct telegram_config, api_url, "api_url", "API of Telegram.", &http_url_scalar,
+                .inherit = true, .always = true),
+    BIND_SECRET(struct telegram_config, bot_token, "bot_token", "Token of the bot.",
+                .inherit = true),
+    BIND_STR(struct telegram_config, bot_token_file, "bot_token_file", "File of the token.",
+             .inherit = true),
+    BIND_I64(struct telegram_config, chat_id, "chat_id", "Chat to write to.", .go_type = "int64"),
+    BIND_STR(struct telegram_config, chat_id_file, "chat_id_file", "File of the chat's number."),
+    BIND_I64(struct telegram_config, message_thread_id, "message_thread_id", "Topic of the chat."),
+    BIND_STR(struct telegram_config, message, "message", "Text.", .templated = true,
+             .fallback = "{{ template \"telegram.default.message\" . }}"),
+    BIND_BOOL(struct telegram_config, disable_notifications, "disable_notifications",
+              "Deliver without a sound."),
+    BIND_STR(struct telegram_config, parse_mode, "parse_mode",
+             "Markdown, MarkdownV2, HTML or empty for plain text.", .fallback = "HTML"),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    static const struct str modes[] = { STR_INIT(""), STR_INIT("Markdown"), STR_INIT("MarkdownV2"),
+                                        STR_INIT("HTML") };
+    const struct telegram_config *c = object;
+    (void)b;
+    if (!receiver_pair(c->bot_token, "bot_token", c->bot_token_file, "bot_token_file", err))
+        return false;
+    if (c->chat_id == 0 && c->chat_id_file.n == 0)
+        return err_set(err, ERR_INVALID, "missing chat_id or chat_id_file on telegram_config");
+    if (c->chat_id != 0 && c->chat_id_file.n)
+        return err_set(err, ERR_INVALID,
+                       "at most one of chat_id & chat_id_file must be configured");
+    if (str_among(modes, ARRAY_LEN(modes), c->parse_mode))
+        return true;
+    return err_set(err, ERR_INVALID,
+                   "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or "
+                   "empty string");
+}
+
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct telegram_config *c = config;
+    (void)a;
+    receiver_inherit_http(&c->common, global);
+    if (!receiver_inherit_url(&c->api_url, global->telegram_api_url, "no global Telegram URL set",
+                              err))
+        return false;
+    receiver_inherit_pair(&c->bot_token, &c->bot_token_file, global->telegram_bot_token,
+                          global->telegram_bot_token_file);
+    if (c->bot_token.n == 0 && c->bot_token_file.n == 0)
+        return err_set(err, ERR_INVALID, "missing bot_token or bot_token_file on telegram_config");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define MESSAGE_RUNES_MAX 4096
+
+/* Cutting HTML could leave half a tag, which Telegram refuses: a message that is too long is replaced by this one. */
+#define TOO_LONG                                                                                   \
+    "Alertmanager notification could not be sent: message length exceeds Telegram limits.\n"       \
+    "\t\t\tPlease check the template used for producing the message content."
+
+static bool is_there(struct json_reader *r, void *flag)
+{
+    *(bool *)flag = true;
+    return jr_skip(r);
+}
+
+/* Success is what the answer says, whatever its status. */
+static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
+                               struct send_error *why)
+{
+    struct str description = STR_EMPTY;
+    struct err err = { 0 };
+    bool done = false, retry_after = false;
+    int64_t code = 0;
+    const struct json_member parameters[] = {
+        { "retry_after", .read = is_there, .into = &retry_after }, { 0 }
+    };
+    const struct json_member members[] = { { "ok", .flag = &done },
+                                           { "error_code", .number = &code },
+                                           { "description", .text = &description },
+                                           { "parameters", .inner = parameters },
+                                           { 0 } };
+    if (!members_parse(at->arena, res->body, members, MEMBERS_LENIENT, &err))
+        return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
+    enum send_reason reason = send_status_reason(retry_after               ? 429
+                                                 : code > 0 && code < 1000 ? (int)code
+                                                                           : 0);
+    return done ? SEND_DONE
+                : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description),
+                             (long long)code);
+}
+
+/* A file wins over what is configured. */
+static bool read_file(struct send_attempt *at, struct str file, struct str *text,
+                      struct send_error *why)
+{
+    struct err err = { 0 };
+    if (file.n == 0 || send_read_file(at, file, true, text, &err))
+        return true;
+    send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(file), err.text);
+    return false;
+}
+
+static struct str message(struct send_attempt *at, const struct telegram_config *c,
+                          struct send_render *r)
+{
+    if (!str_eq(c->parse_mode, STR("HTML")))
+        return send_cut_runes(at, send_text(r, c->message), MESSAGE_RUNES_MAX, "message");
+    struct str s = send_html(r, c->message);
+    return utf8_count(s) > MESSAGE_RUNES_MAX ? STR(TOO_LONG) : s;
+}
+
+static struct str build_body(struct send_attempt *at, const struct telegram_config *c, int64_t chat,
+                             struct str text)
+{
+    struct json_writer *w = send_object(at);
+    jw_kv(w, STR("chat_id"), arena_printf(at->arena, "%lld", (long long)chat));
+    if (c->disable_notifications)
+        jw_kv(w, STR("disable_notification"), STR("true"));
+    jw_kv(w, STR("disable_web_page_preview"), STR("true"));
+    if (c->message_thread_id != 0)
+        jw_kv(w, STR("message_thread_id"),
+              arena_printf(at->arena, "%lld", (long long)c->message_thread_id));
+    jw_optional(w, STR("parse_mode"), c->parse_mode);
+    jw_kv(w, STR("text"), text);
+    return send_object_end(at, w);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct telegram_config *c = at->config;
+    if (res && !res->arrived)
+        return send_no_answer(res, why, NULL, 0);
+    if (res)
+        return judge(at, res, why);
+    struct send_render r;
+    struct str token = c->bot_token, chat_text = STR_EMPTY;
+    int64_t chat = c->chat_id;
+    send_render_init(&r, at, 0);
+    struct str text = message(at, c, &r);
+    if (r.failed)
+        return send_template_failed(why, &r, "");
+    if (!read_file(at, c->bot_token_file, &token, why) ||
+        !read_file(at, c->chat_id_file, &chat_text, why))
+        return SEND_RETRY;
+    if (c->chat_id_file.n > 0 && !num_parse_i64(chat_text, 10, &chat))
+        return send_retry(
+            why, SEND_REASON_OTHER,
+            "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
+            STR_ARG(c->chat_id_file), STR_ARG(chat_text));
+    struct str api = c->api_url;
+    while (api.n > 0 && api.p[api.n - 1] == '/')
+        api.n--;
+    send_post_json(
+        at, next, arena_printf(at->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
+        build_body(at, c, chat, text));
+    next->secret_url = true;
+    return SEND_REQUEST;
+}
+
+const struct receiver_row telegram_row = {
+    .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields,
+                          .title = "telegram_configs", .check = check),
+    .name = "telegram",
+    .reads_success = true,
+    .finish = finish,
+    .step = step,
+};

@@ -1,0 +1,157 @@
+/* VictorOps (Splunk On-Call): one event to a URL made of key and routing key. */
+#include "base/url/url.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct victorops_config {
+    struct receiver_common common;
+    struct str api_key, api_key_file; /* secret; both may be set: the inline one is used */
+    struct str api_url;               /* ends in '/' */
+    struct str routing_key, message_type, state_message, entity_display_name,
+        monitoring_tool;          /* (t) */
+    struct str_map custom_fields; /* (t) */
+};
+
+#define TEMPLATE(name) "{{ template \"victorops.default." name "\" . }}"
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct victorops_config, "true"),
+    RECEIVER_HTTP_CONFIG(struct victorops_config),
+    BIND_SECRET(struct victorops_config, api_key, "api_key", "Key of the API.", .inherit = true),
+    BIND_STR(struct victorops_config, api_key_file, "api_key_file", "File of the key.",
+             .inherit = true),
+    BIND_SCALAR(struct victorops_config, api_url, "api_url", "API of VictorOps.", &http_url_scalar,
+                .inherit = true, .always = true),
+    BIND_STR(struct victorops_config, routing_key, "routing_key", "Team to route to.",
+             .templated = true, .always = true,
+             .required = "missing Routing key in VictorOps config"),
+    BIND_STR(struct victorops_config, message_type, "message_type", "CRITICAL, WARNING or INFO.",
+             .templated = true, .always = true, .fallback = "CRITICAL"),
+    BIND_STR(struct victorops_config, state_message, "state_message", "Text.", .templated = true,
+             .always = true, .fallback = TEMPLATE("state_message")),
+    BIND_STR(struct victorops_config, entity_display_name, "entity_display_name", "Headline.",
+             .templated = true, .always = true, .fallback = TEMPLATE("entity_display_name")),
+    BIND_STR(struct victorops_config, monitoring_tool, "monitoring_tool", "Name of the sender.",
+             .templated = true, .always = true, .fallback = TEMPLATE("monitoring_tool")),
+    BIND_STR_MAP(struct victorops_config, custom_fields, "custom_fields",
+                 "Further fields of the message.", .templated = true),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    static const struct str reserved[] = {
+        STR_INIT("routing_key"),         STR_INIT("message_type"),    STR_INIT("state_message"),
+        STR_INIT("entity_display_name"), STR_INIT("monitoring_tool"), STR_INIT("entity_id"),
+        STR_INIT("entity_state"),
+    };
+    const struct victorops_config *c = object;
+    (void)b;
+    if (!receiver_pair(c->api_key, "api_key", c->api_key_file, "api_key_file", err))
+        return false;
+    for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
+        if (str_map_has(&c->custom_fields, reserved[i]))
+            return err_set(err, ERR_INVALID,
+                           "victorOps config contains custom field %.*s which cannot be used as it "
+                           "conflicts with the "
+                           "fixed/static fields",
+                           STR_ARG(reserved[i]));
+    return true;
+}
+
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct victorops_config *c = config;
+    receiver_inherit_http(&c->common, global);
+    if (!receiver_inherit_url(&c->api_url, global->victorops_api_url, "no global VictorOps URL set",
+                              err))
+        return false;
+    c->api_url = receiver_url_with_slash(a, c->api_url);
+    receiver_inherit_members(&c->api_key, &c->api_key_file, global->victorops_api_key,
+                             global->victorops_api_key_file);
+    if (c->api_key.n == 0 && c->api_key_file.n == 0)
+        return err_set(err, ERR_INVALID, "no global VictorOps API Key set");
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define STATE_MESSAGE_RUNES_MAX 20480
+
+static struct str message_type(struct send_attempt *at, struct str configured)
+{
+    if (!send_is_firing(at))
+        return STR("RECOVERY");
+    bool known = str_eq(configured, STR("INFO")) || str_eq(configured, STR("WARNING")) ||
+                 str_eq(configured, STR("CRITICAL"));
+    return known ? configured : STR("CRITICAL");
+}
+
+static struct str build_body(struct send_attempt *at, const struct victorops_config *c,
+                             struct send_render *r)
+{
+    struct str type = message_type(at, send_text(r, c->message_type));
+    struct str state = send_cut_runes(at, send_text(r, c->state_message), STATE_MESSAGE_RUNES_MAX,
+                                      "state_message");
+    const struct str_pair fixed[] = {
+        { STR("message_type"), type },
+        { STR("entity_id"), send_group_id(at) },
+        { STR("entity_display_name"), send_text(r, c->entity_display_name) },
+        { STR("state_message"), state },
+        { STR("monitoring_tool"), send_text(r, c->monitoring_tool) },
+    };
+    size_t n = c->custom_fields.n + ARRAY_LEN(fixed);
+    struct str_pair *v = arena_alloc_array(at->arena, n, sizeof *v);
+    memcpy(v, fixed, sizeof fixed);
+    for (size_t i = 0; i < c->custom_fields.n; i++)
+        v[ARRAY_LEN(fixed) + i] = (struct str_pair){ c->custom_fields.v[i].key,
+                                                     send_text(r, c->custom_fields.v[i].value) };
+    str_map_sort(v, n);
+    struct json_writer *w = send_object(at);
+    for (size_t i = 0; i < n; i++)
+        jw_kv(w, v[i].key, v[i].value);
+    return send_object_end(at, w);
+}
+
+/* Path text, with / kept: only what a URL cannot hold is escaped. */
+static struct str path_text(struct arena *a, struct str s)
+{
+    struct http_url url = { .path = s };
+    struct buf b = { 0 };
+    http_url_escaped_path(&b, &url);
+    return arena_str_take(a, &b);
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct victorops_config *c = at->config;
+    if (res)
+        return send_check_status(res, 0, res->body, why);
+    struct send_render r;
+    struct str key = c->api_key;
+    send_render_init(&r, at, 0);
+    if (!send_secret(at, &key, c->api_key_file, true, "failed to read API key from file", why))
+        return SEND_FAIL;
+    struct str routing_key = send_text(&r, c->routing_key);
+    if (r.failed)
+        return send_template_failed(why, &r, "templating error: ");
+    struct str body = build_body(at, c, &r);
+    if (r.failed)
+        return send_retry(why, SEND_REASON_OTHER, "templating error: %s", r.err.text);
+    struct str path = path_text(
+        at->arena, arena_concat(at->arena, (struct str[]){ key, STR("/"), routing_key }, 3));
+    send_post_json(at, next, send_url_join(at->arena, c->api_url, path), body);
+    next->secret_url = true;
+    return SEND_REQUEST;
+}
+
+const struct receiver_row victorops_row = {
+    .bind = RECEIVER_TYPE("config.plain", struct victorops_config, fields,
+                          .title = "victorops_configs", .check = check),
+    .name = "victorops",
+    .finish = finish,
+    .step = step,
+};

@@ -1,0 +1,238 @@
+/* WeChat: a token that lasts two hours, then the message. */
+#include "base/url/url.h"
+#include "dispatch/notify/receivers_config.h"
+#include "dispatch/notify/send.h"
+
+/* ---- Configuration; (t): a template ---- */
+
+struct wechat_config {
+    struct receiver_common common;
+    struct str api_secret, api_secret_file;         /* secret (t) */
+    struct str corp_id;                             /* (t) */
+    struct str message;                             /* (t) */
+    struct str api_url;                             /* ends in '/' */
+    struct str to_user, to_party, to_tag, agent_id; /* (t) */
+    struct str message_type;                        /* text, markdown */
+};
+
+#define TEMPLATE(name) "{{ template \"wechat.default." name "\" . }}"
+
+static const struct bind fields[] = {
+    RECEIVER_SEND_RESOLVED(struct wechat_config, "false"),
+    RECEIVER_HTTP_CONFIG(struct wechat_config),
+    BIND_SECRET(struct wechat_config, api_secret, "api_secret", "Secret of the application.",
+                .templated = true, .inherit = true),
+    BIND_STR(struct wechat_config, api_secret_file, "api_secret_file", "File of the secret.",
+             .inherit = true),
+    BIND_STR(struct wechat_config, corp_id, "corp_id", "Corp identifier.", .templated = true,
+             .inherit = true),
+    BIND_STR(struct wechat_config, message, "message", "Text.", .templated = true,
+             .fallback = TEMPLATE("message")),
+    BIND_SCALAR(struct wechat_config, api_url, "api_url", "API of WeChat.", &http_url_scalar,
+                .inherit = true),
+    BIND_STR(struct wechat_config, to_user, "to_user", "Users.", .templated = true,
+             .fallback = TEMPLATE("to_user")),
+    BIND_STR(struct wechat_config, to_party, "to_party", "Parties.", .templated = true,
+             .fallback = TEMPLATE("to_party")),
+    BIND_STR(struct wechat_config, to_tag, "to_tag", "Tags.", .templated = true,
+             .fallback = TEMPLATE("to_tag")),
+    BIND_STR(struct wechat_config, agent_id, "agent_id", "Agent.", .templated = true,
+             .fallback = TEMPLATE("agent_id")),
+    BIND_STR(struct wechat_config, message_type, "message_type", "text or markdown."),
+};
+
+static bool check(struct binding *b, void *object, struct err *err)
+{
+    struct wechat_config *c = object;
+    (void)b;
+    if (c->message_type.n == 0)
+        c->message_type = STR("text");
+    if (!str_eq(c->message_type, STR("text")) && !str_eq(c->message_type, STR("markdown")))
+        return err_set(err, ERR_INVALID,
+                       "weChat message type %s does not match valid options ^(text|markdown)$",
+                       bind_quote(c->message_type).text);
+    return receiver_pair(c->api_secret, "api_secret", c->api_secret_file, "api_secret_file", err);
+}
+
+static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
+                   struct err *err)
+{
+    struct wechat_config *c = config;
+    receiver_inherit_http(&c->common, global);
+    if (!receiver_inherit_url(&c->api_url, global->wechat_api_url, "no global Wechat URL set", err))
+        return false;
+    receiver_inherit_pair(&c->api_secret, &c->api_secret_file, global->wechat_api_secret,
+                          global->wechat_api_secret_file);
+    if (c->api_secret.n == 0 && c->api_secret_file.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "no global Wechat Api Secret set either inline or in a file");
+    if (!receiver_inherit_url(&c->corp_id, global->wechat_api_corp_id,
+                              "no global Wechat CorpID set", err))
+        return false;
+    c->api_url = receiver_url_with_slash(a, c->api_url);
+    return true;
+}
+
+/* ---- Sending ---- */
+
+#define TOKEN_AGE_MS       (2 * 60 * 60 * 1000)
+#define CODE_TOKEN_EXPIRED 42001
+
+enum { STATE_START, STATE_TOKEN, STATE_MESSAGE };
+
+struct memory {
+    struct send_render render;
+    struct str corp_id, secret, cache_key;
+};
+
+/* Members of WeChat's answers; what is not there stays. */
+struct answer {
+    struct str token, message;
+    int64_t code;
+};
+
+static bool read_answer(struct send_attempt *at, struct str body, struct answer *out,
+                        struct err *err)
+{
+    const struct json_member members[] = { { "access_token", .text = &out->token },
+                                           { "errcode", .number = &out->code },
+                                           { "errmsg", .text = &out->message },
+                                           { "error", .text = &out->message },
+                                           { 0 } };
+    return members_parse(at->arena, body, members, MEMBERS_ANY_CASE, err);
+}
+
+static enum send_verdict ask_token(struct send_attempt *at, const struct wechat_config *c,
+                                   struct send_request *next)
+{
+    const struct memory *m = at->memory;
+    struct buf b = { 0 };
+    http_form_add(&b, "gettoken?corpid", m->corp_id);
+    http_form_add(&b, "corpsecret", m->secret);
+    *next = (struct send_request){ .method = STR("GET"),
+                                   .url = send_url_join(at->arena, c->api_url,
+                                                        arena_str_take(at->arena, &b)),
+                                   .http = c->common.http_config,
+                                   .secret_url = true };
+    at->state = STATE_TOKEN;
+    return SEND_REQUEST;
+}
+
+static void write_content(struct json_writer *w, const char *key, struct str content)
+{
+    jw_key_object(w, str_c(key));
+    jw_kv(w, STR("content"), content);
+    jw_object_end(w);
+}
+
+static struct str build_body(struct send_attempt *at, const struct wechat_config *c,
+                             struct send_render *r)
+{
+    bool markdown = str_eq(c->message_type, STR("markdown"));
+    struct str content = send_text(r, c->message);
+    struct json_writer *w = send_object(at);
+    write_content(w, "text", markdown ? STR_EMPTY : content);
+    jw_optional(w, STR("touser"), send_text(r, c->to_user));
+    jw_optional(w, STR("toparty"), send_text(r, c->to_party));
+    jw_optional(w, STR("totag"), send_text(r, c->to_tag));
+    jw_optional(w, STR("agentid"), send_text(r, c->agent_id));
+    jw_kv(w, STR("safe"), STR("0"));
+    jw_kv(w, STR("msgtype"), c->message_type);
+    write_content(w, "markdown", markdown ? content : STR_EMPTY);
+    return send_object_end(at, w);
+}
+
+static enum send_verdict send_message(struct send_attempt *at, const struct wechat_config *c,
+                                      struct str token, struct send_request *next,
+                                      struct send_error *why)
+{
+    struct memory *m = at->memory;
+    struct buf b = { 0 };
+    struct str body = build_body(at, c, &m->render);
+    if (m->render.failed)
+        return send_template_failed(why, &m->render, "templating error: ");
+    http_form_add(&b, "message/send?access_token", token);
+    send_post_json(at, next, send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)),
+                   body);
+    next->secret_url = true;
+    at->state = STATE_MESSAGE;
+    return SEND_REQUEST;
+}
+
+/* The token belongs to the integration: while it lasts, nothing that it was asked with is looked at again. */
+static enum send_verdict start(struct send_attempt *at, const struct wechat_config *c,
+                               struct send_request *next, struct send_error *why)
+{
+    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
+    struct str secret = c->api_secret;
+    send_render_init(&m->render, at, 0);
+    m->cache_key = arena_printf(at->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", at->config,
+                                STR_ARG(c->api_url), STR_ARG(c->corp_id), STR_ARG(c->api_secret),
+                                STR_ARG(c->api_secret_file));
+    struct str token = send_cache_get(at->cache, m->cache_key, at->now, TOKEN_AGE_MS);
+    if (token.n > 0)
+        return send_message(at, c, arena_str(at->arena, token), next, why);
+    if (!send_secret(at, &secret, c->api_secret_file, true, "read api_secret_file", why))
+        return SEND_FAIL;
+    m->secret = send_text(&m->render, secret);
+    m->corp_id = send_text(&m->render, c->corp_id);
+    if (m->render.failed)
+        return send_template_failed(why, &m->render, "templating error: ");
+    return ask_token(at, c, next);
+}
+
+/* Its status is not looked at. */
+static enum send_verdict got_token(struct send_attempt *at, const struct wechat_config *c,
+                                   const struct send_response *res, struct send_request *next,
+                                   struct send_error *why)
+{
+    const struct memory *m = at->memory;
+    struct answer answer = { 0 };
+    struct err err = { 0 };
+    if (!read_answer(at, res->body, &answer, &err))
+        return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
+    if (answer.token.n == 0)
+        return send_fail(why, SEND_REASON_OTHER, "invalid APISecret for CorpID: %.*s",
+                         STR_ARG(m->corp_id));
+    send_cache_put(at->cache, m->cache_key, answer.token, at->now);
+    return send_message(at, c, answer.token, next, why);
+}
+
+static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
+                               struct send_error *why)
+{
+    const struct memory *m = at->memory;
+    struct answer answer = { 0 };
+    struct err err = { 0 };
+    if (res->status != 200)
+        return send_retry(why, send_status_reason(res->status), "unexpected status code %d",
+                          res->status);
+    if (!read_answer(at, res->body, &answer, &err))
+        return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+    if (answer.code == 0)
+        return SEND_DONE;
+    if (answer.code != CODE_TOKEN_EXPIRED)
+        return send_fail(why, SEND_REASON_OTHER, "%.*s", STR_ARG(answer.message));
+    send_cache_drop(at->cache, m->cache_key);
+    return send_retry(why, SEND_REASON_OTHER, "%.*s", STR_ARG(answer.message));
+}
+
+static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct wechat_config *c = at->config;
+    if (!res)
+        return start(at, c, next, why);
+    if (!res->arrived)
+        return send_no_answer(res, why, NULL, 0);
+    return at->state == STATE_TOKEN ? got_token(at, c, res, next, why) : judge(at, res, why);
+}
+
+const struct receiver_row wechat_row = {
+    .bind = RECEIVER_TYPE("config.plain", struct wechat_config, fields, .title = "wechat_configs",
+                          .check = check),
+    .name = "wechat",
+    .reads_success = true,
+    .finish = finish,
+    .step = step,
+};

@@ -1,0 +1,494 @@
+/* Where AWS's credentials come from, in the order of AWS's SDK for Go:
+ *
+ *     configured keys -> environment -> web identity -> shared credentials file -> container -> EC2 instance
+ *                                            |                                         |            |
+ *                                      STS, unsigned                              one GET    token, role, keys
+ *
+ * and then, with a role, AssumeRole signed by what was found. A configured profile skips the environment.
+ *
+ * K1: after a failure the next attempt begins at the start: nothing but good credentials is remembered. K2: requests to
+ * the machine (container, EC2) carry nothing of the caller's HTTP configuration: no proxy, no authorization. K3: a
+ * container's URL may be plain HTTP only on this machine or a link-local address of AWS, because it gets a token.
+ * Bounds: at most three requests for a source and one for the role. */
+#include "io/auth/aws.h"
+
+#include "base/num.h"
+#include "base/url/ip.h"
+#include "io/auth/json_members.h"
+
+#include <stdio.h>
+
+#define REFRESH_BEFORE_MS      (5 * 60 * 1000)  /* of what has an end */
+#define LIFETIME_DEFAULT_MS    (60 * 60 * 1000) /* of what does not say */
+#define METADATA_TIMEOUT_MS    1000             /* the address answers at once or is not there */
+#define CONTAINER_TIMEOUT_MS   5000
+#define METADATA_TOKEN_SECONDS "21600"
+
+#define CONTAINER_HOST "http://169.254.170.2"
+#define METADATA_PATH  "/latest/meta-data/iam/security-credentials/"
+
+enum {
+    STATE_START,
+    STATE_WEB_IDENTITY,
+    STATE_CONTAINER,
+    STATE_METADATA_TOKEN,
+    STATE_METADATA_ROLE,
+    STATE_METADATA_KEYS,
+    STATE_ROLE,
+};
+
+static enum aws_step none(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static enum aws_step none(struct err *err, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    err_wrap(err, "could not get SigV4 credentials");
+    return AWS_FAILED;
+}
+
+struct str aws_environment(const struct aws_world *w, const char *name)
+{
+    return w->environment(w->arg, name);
+}
+
+static bool environment_is_true(const struct aws_world *w, const char *name)
+{
+    return str_eq_nocase(aws_environment(w, name), STR("true"));
+}
+
+struct str aws_endpoint(const struct aws_world *w, const char *service)
+{
+    char name[64];
+    if (environment_is_true(w, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
+        return STR_EMPTY;
+    snprintf(name, sizeof name, "AWS_ENDPOINT_URL_%s", service);
+    struct str own = aws_environment(w, name);
+    return own.n > 0 ? own : aws_environment(w, "AWS_ENDPOINT_URL");
+}
+
+struct str aws_region(const struct aws_world *w, struct str configured)
+{
+    struct str region = configured.n ? configured : aws_environment(w, "AWS_REGION");
+    return region.n ? region : aws_environment(w, "AWS_DEFAULT_REGION");
+}
+
+struct str aws_service_url(const struct aws_world *w, const char *service, struct str region)
+{
+    return arena_printf(w->arena, "https://%s.%.*s.amazonaws.com%s/", service, STR_ARG(region),
+                        str_starts(region, STR("cn-")) ? ".cn" : "");
+}
+
+struct str aws_url(struct arena *a, struct str endpoint)
+{
+    struct http_url u;
+    struct err ignored = { 0 };
+    struct buf b = { 0 };
+    if (!http_url_parse(a, endpoint, &u, &ignored) || u.path.n > 0)
+        return endpoint;
+    u.path = STR("/");
+    http_url_write(&b, &u);
+    return arena_str_take(a, &b);
+}
+
+/* ---- requests ---- */
+
+static void add_header(struct aws_request *next, struct str name, struct str value)
+{
+    ASSERT(next->headers_count < AWS_HEADERS_MAX);
+    next->headers[next->headers_count++] = (struct http_header){ name, value };
+}
+
+static void form_request(struct aws_request *next, const struct http_client_config *http,
+                         struct str url, struct str body)
+{
+    *next = (struct aws_request){ .method = STR("POST"), .url = url, .body = body, .http = http };
+    add_header(next, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
+}
+
+bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials,
+              struct str region, const char *service, struct aws_request *q, struct err *err)
+{
+    struct http_url parsed;
+    ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AWS_HEADERS_MAX);
+    if (!http_url_parse(w->arena, q->url, &parsed, err))
+        return false;
+    const struct sigv4_request r = { .method = q->method,
+                                     .url = &parsed,
+                                     .headers = q->headers,
+                                     .headers_count = q->headers_count,
+                                     .body = q->body,
+                                     .region = region,
+                                     .service = str_c(service),
+                                     .now = w->now };
+    q->headers_count += sigv4_sign(w->arena, &r, credentials, q->headers + q->headers_count);
+    return true;
+}
+
+bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *credentials,
+                     struct str region, const char *service, const struct http_client_config *http,
+                     struct str url, struct str body, struct aws_request *next, struct err *err)
+{
+    form_request(next, http, url, body);
+    return aws_sign(w, credentials, region, service, next, err);
+}
+
+/* The path begins with a slash, and base may end with some. */
+static struct str join_url(struct arena *a, struct str base, struct str path)
+{
+    while (str_ends(base, STR("/")))
+        base.n--;
+    return arena_printf(a, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
+}
+
+static struct str sts_url(const struct aws_credentials *c, const struct aws_world *w)
+{
+    struct str own = aws_endpoint(w, "STS");
+    if (own.n > 0)
+        return aws_url(w->arena, own);
+    return aws_service_url(w, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
+}
+
+struct str aws_element(struct str xml, const char *name)
+{
+    char open[64], close[64];
+    snprintf(open, sizeof open, "<%s>", name);
+    snprintf(close, sizeof close, "</%s>", name);
+    size_t from = str_find(xml, str_c(open));
+    struct str s = from == STR_NPOS ? STR_EMPTY : str_from(xml, from + strlen(open));
+    size_t to = str_find(s, str_c(close));
+    return to == STR_NPOS ? STR_EMPTY : str_sub(s, 0, to);
+}
+
+/* ---- what is remembered ---- */
+
+static void remember(struct aws_credentials *c, const struct aws_world *w, struct str expiration)
+{
+    struct wire_time end;
+    int32_t offset;
+    int64_t until = wire_time_to_ms(w->now) + LIFETIME_DEFAULT_MS;
+    if (expiration.n > 0 && rfc3339_parse(expiration, &end, &offset))
+        until = wire_time_to_ms(end);
+    struct str s = arena_printf(w->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(c->value.access_key),
+                                STR_ARG(c->value.secret_key), STR_ARG(c->value.session_token),
+                                (long long)until);
+    w->remember(w->arg, c->cache_key, s);
+}
+
+static bool recall(struct aws_credentials *c, const struct aws_world *w)
+{
+    struct str s = arena_str(w->arena, w->recall(w->arg, c->cache_key)), until;
+    struct sigv4_credentials v;
+    int64_t ms;
+    if (!str_split(&s, '\n', &v.access_key) || !str_split(&s, '\n', &v.secret_key) ||
+        !str_split(&s, '\n', &v.session_token) || !str_split(&s, '\n', &until) ||
+        !num_parse_i64(until, 10, &ms) || wire_time_to_ms(w->now) >= ms - REFRESH_BEFORE_MS)
+        return false;
+    c->value = v;
+    return true;
+}
+
+/* ---- the role ---- */
+
+static struct str session_name(const struct aws_world *w)
+{
+    return arena_printf(w->arena, "%lld%09d", (long long)w->now.s, (int)w->now.ns);
+}
+
+/* The source has spoken: value is it, or signs for the role. */
+static enum aws_step have_source(struct aws_credentials *c, const struct aws_world *w,
+                                 struct aws_request *next, struct err *err)
+{
+    const struct sigv4_config *config = c->config;
+    struct buf b = { 0 };
+    if (config->role_arn.n == 0)
+        return AWS_DONE;
+    c->cache_key = arena_printf(w->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
+                                STR_ARG(config->role_arn), STR_ARG(config->external_id),
+                                STR_ARG(c->value.access_key));
+    if (recall(c, w))
+        return AWS_DONE;
+    c->state = STATE_ROLE;
+    http_form_add(&b, "Action", STR("AssumeRole"));
+    if (config->external_id.n > 0)
+        http_form_add(&b, "ExternalId", config->external_id);
+    http_form_add(&b, "RoleArn", config->role_arn);
+    http_form_add(&b, "RoleSessionName", session_name(w));
+    http_form_add(&b, "Version", STR("2011-06-15"));
+    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w),
+                           arena_str_take(w->arena, &b), next, err)
+               ? AWS_ASK
+               : AWS_FAILED;
+}
+
+/* ---- web identity ---- */
+
+static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aws_world *w,
+                                      struct str path, struct aws_request *next, struct err *err)
+{
+    struct str token, role = aws_environment(w, "AWS_ROLE_ARN"),
+                      name = aws_environment(w, "AWS_ROLE_SESSION_NAME");
+    struct err why = { 0 };
+    struct buf b = { 0 };
+    if (role.n == 0)
+        return none(err, "role ARN is not set");
+    c->cache_key = arena_printf(w->arena, "aws web identity\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
+                                STR_ARG(role), STR_ARG(path));
+    if (recall(c, w))
+        return have_source(c, w, next, err);
+    if (!w->read_file(w->arg, path, &token, &why))
+        return none(err,
+                    "failed to retrieve jwt from provide source: unable to read file at %.*s: %s",
+                    STR_ARG(path), why.text);
+    c->state = STATE_WEB_IDENTITY;
+    http_form_add(&b, "Action", STR("AssumeRoleWithWebIdentity"));
+    http_form_add(&b, "RoleArn", role);
+    http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(w));
+    http_form_add(&b, "Version", STR("2011-06-15"));
+    http_form_add(&b, "WebIdentityToken", token);
+    form_request(next, c->http, sts_url(c, w), arena_str_take(w->arena, &b));
+    return AWS_ASK;
+}
+
+/* ---- shared credentials file ---- */
+
+static struct str credentials_path(const struct aws_world *w)
+{
+    struct str path = aws_environment(w, "AWS_SHARED_CREDENTIALS_FILE"),
+               home = aws_environment(w, "HOME");
+    return path.n > 0 ? path : arena_printf(w->arena, "%.*s/.aws/credentials", STR_ARG(home));
+}
+
+/* One profile of an INI file. */
+static void read_profile(struct str text, struct str profile, struct sigv4_credentials *out)
+{
+    struct str line;
+    bool inside = false;
+    while (str_split(&text, '\n', &line)) {
+        line = str_trim(line);
+        size_t eq = str_find_byte(line, '=');
+        if (line.n > 1 && line.p[0] == '[' && line.p[line.n - 1] == ']')
+            inside = str_eq(str_trim(str_sub(line, 1, line.n - 2)), profile);
+        if (!inside || eq == STR_NPOS || line.p[0] == '#' || line.p[0] == ';')
+            continue;
+        struct str key = str_trim(str_sub(line, 0, eq)), value = str_trim(str_from(line, eq + 1));
+        if (str_eq_nocase(key, STR("aws_access_key_id")))
+            out->access_key = value;
+        else if (str_eq_nocase(key, STR("aws_secret_access_key")))
+            out->secret_key = value;
+        else if (str_eq_nocase(key, STR("aws_session_token")))
+            out->session_token = value;
+    }
+}
+
+/* ---- container ---- */
+
+/* May this URL be asked over plain HTTP? */
+static bool container_host_is_local(struct str host)
+{
+    struct ip ip;
+    if (str_eq(host, STR("localhost")) || str_eq(host, STR("169.254.170.2")) ||
+        str_eq(host, STR("169.254.170.23")) || str_eq_nocase(host, STR("fd00:ec2::23")))
+        return true;
+    return ip_parse(host, &ip) && ip_is_loopback(&ip);
+}
+
+static enum aws_step ask_container(struct aws_credentials *c, const struct aws_world *w,
+                                   struct str url, struct aws_request *next, struct err *err)
+{
+    struct http_url parsed;
+    struct err why = { 0 };
+    struct str token = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    struct str path = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    c->cache_key = arena_printf(w->arena, "aws container\n%.*s", STR_ARG(url));
+    if (recall(c, w))
+        return have_source(c, w, next, err);
+    if (!http_url_parse(w->arena, url, &parsed, &why))
+        return none(err, "invalid URL: %s", why.text);
+    if (!str_eq_nocase(parsed.scheme, STR("https")) &&
+        !container_host_is_local(http_url_hostname(&parsed)))
+        return none(err,
+                    "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
+                    STR_ARG(http_url_hostname(&parsed)));
+    if (path.n > 0 && !w->read_file(w->arg, path, &token, &why))
+        return none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path),
+                    why.text);
+    if (str_find_byte(token, '\r') != STR_NPOS || str_find_byte(token, '\n') != STR_NPOS)
+        return none(err, "authorization token contains invalid newline sequence");
+    c->state = STATE_CONTAINER;
+    *next = (struct aws_request){ .method = STR("GET"),
+                                  .url = url,
+                                  .timeout_ms = CONTAINER_TIMEOUT_MS };
+    add_header(next, STR("Accept"), STR("application/json"));
+    if (token.n > 0)
+        add_header(next, STR("Authorization"), token);
+    return AWS_ASK;
+}
+
+/* ---- EC2 ---- */
+
+static struct str metadata_url(const struct aws_world *w)
+{
+    struct str url = aws_environment(w, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    if (url.n > 0)
+        return url;
+    return str_eq_nocase(aws_environment(w, "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"), STR("IPv6"))
+               ? STR("http://[fd00:ec2::254]")
+               : STR("http://169.254.169.254");
+}
+
+static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_world *w,
+                                  struct str path, int state, struct aws_request *next)
+{
+    c->state = state;
+    *next = (struct aws_request){ .method = STR("GET"),
+                                  .url = join_url(w->arena, c->metadata_url, path),
+                                  .timeout_ms = METADATA_TIMEOUT_MS };
+    if (c->metadata_token.n > 0)
+        add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
+    return AWS_ASK;
+}
+
+static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_world *w,
+                                  struct aws_request *next, struct err *err)
+{
+    if (environment_is_true(w, "AWS_EC2_METADATA_DISABLED"))
+        return none(err, "no valid credential sources found");
+    c->metadata_url = metadata_url(w);
+    c->cache_key = arena_printf(w->arena, "aws instance\n%.*s", STR_ARG(c->metadata_url));
+    if (recall(c, w))
+        return have_source(c, w, next, err);
+    c->state = STATE_METADATA_TOKEN;
+    *next = (struct aws_request){ .method = STR("PUT"),
+                                  .timeout_ms = METADATA_TIMEOUT_MS,
+                                  .url = join_url(w->arena, c->metadata_url,
+                                                  STR("/latest/api/token")) };
+    add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
+    return AWS_ASK;
+}
+
+/* No token is no end: a service of the first version knows none, and behind one hop too many nobody gets one. */
+static enum aws_step got_metadata_token(struct aws_credentials *c, const struct aws_world *w,
+                                        const struct aws_answer *res, struct aws_request *next,
+                                        struct err *err)
+{
+    bool got = res->arrived && res->status == 200;
+    bool without = !res->arrived || res->status == 403 || res->status == 404 || res->status == 405;
+    if (!got && (!without || environment_is_true(w, "AWS_EC2_METADATA_V1_DISABLED")))
+        return none(err, "no EC2 IMDS token: %s",
+                    res->arrived
+                        ? arena_cstr(w->arena, arena_printf(w->arena, "status %d", res->status))
+                        : res->err.text);
+    c->metadata_token = got ? str_trim(res->body) : STR_EMPTY;
+    return get_metadata(c, w, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
+}
+
+static enum aws_step got_metadata_role(struct aws_credentials *c, const struct aws_world *w,
+                                       const struct aws_answer *res, struct aws_request *next,
+                                       struct err *err)
+{
+    struct str rest = res->body, role;
+    if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
+        return none(err, "no EC2 IMDS role found: status %d", res->status);
+    struct str path = arena_printf(w->arena, METADATA_PATH "%.*s", STR_ARG(str_trim(role)));
+    return get_metadata(c, w, path, STATE_METADATA_KEYS, next);
+}
+
+/* ---- answers ---- */
+
+/* What containers and instances answer. */
+static enum aws_step got_json(struct aws_credentials *c, const struct aws_world *w,
+                              const struct aws_answer *res, struct aws_request *next,
+                              struct err *err)
+{
+    struct str expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
+    struct err why = { 0 };
+    const struct json_member members[] = { { "AccessKeyId", .text = &c->value.access_key },
+                                           { "SecretAccessKey", .text = &c->value.secret_key },
+                                           { "Token", .text = &c->value.session_token },
+                                           { "Expiration", .text = &expiration },
+                                           { "Code", .text = &code },
+                                           { "Message", .text = &message },
+                                           { 0 } };
+    if (res->status != 200)
+        return none(err, "status %d", res->status);
+    c->value = (struct sigv4_credentials){ 0 };
+    if (!members_parse(w->arena, res->body, members, MEMBERS_LENIENT, &why))
+        return none(err, "%s", why.text);
+    if (code.n > 0 && !str_eq_nocase(code, STR("Success")))
+        return none(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
+    if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
+        return none(err, "no credentials in the answer");
+    remember(c, w, expiration);
+    return have_source(c, w, next, err);
+}
+
+/* What STS answers. */
+static bool got_xml(struct aws_credentials *c, const struct aws_world *w,
+                    const struct aws_answer *res)
+{
+    c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"),
+                                           aws_element(res->body, "SecretAccessKey"),
+                                           aws_element(res->body, "SessionToken") };
+    if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
+        return false;
+    remember(c, w, aws_element(res->body, "Expiration"));
+    return true;
+}
+
+enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w,
+                                     const struct aws_answer *res, struct aws_request *next,
+                                     struct err *err)
+{
+    bool sts = c->state == STATE_WEB_IDENTITY || c->state == STATE_ROLE;
+    if (c->state == STATE_METADATA_TOKEN)
+        return got_metadata_token(c, w, res, next, err);
+    if (sts && (!res->arrived || res->status / 100 != 2)) {
+        if (res->arrived)
+            err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", res->status,
+                    STR_ARG(aws_element(res->body, "Message")));
+        else
+            *err = res->err;
+        return AWS_REFUSED;
+    }
+    if (!res->arrived)
+        return none(err, "%s", res->err.text);
+    if (sts && !got_xml(c, w, res))
+        return none(err, "no credentials in the answer");
+    if (sts)
+        return c->state == STATE_ROLE ? AWS_DONE : have_source(c, w, next, err);
+    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, w, res, next, err)
+                                           : got_json(c, w, res, next, err);
+}
+
+/* ---- the chain ---- */
+
+enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w,
+                                    struct aws_request *next, struct err *err)
+{
+    const struct sigv4_config *config = c->config;
+    struct err ignored = { 0 };
+    struct str text, profile = config->profile;
+    c->state = STATE_START;
+    c->value = (struct sigv4_credentials){ .access_key = config->access_key,
+                                           .secret_key = config->secret_key };
+    if (c->value.access_key.n == 0 && profile.n == 0) {
+        c->value = (struct sigv4_credentials){ aws_environment(w, "AWS_ACCESS_KEY_ID"),
+                                               aws_environment(w, "AWS_SECRET_ACCESS_KEY"),
+                                               aws_environment(w, "AWS_SESSION_TOKEN") };
+        struct str web = aws_environment(w, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        if ((c->value.access_key.n == 0 || c->value.secret_key.n == 0) && web.n > 0)
+            return ask_web_identity(c, w, web, next, err);
+        profile = aws_environment(w, "AWS_PROFILE");
+    }
+    if (c->value.access_key.n == 0 && w->read_file(w->arg, credentials_path(w), &text, &ignored))
+        read_profile(text, profile.n > 0 ? profile : STR("default"), &c->value);
+    if (c->value.access_key.n > 0 && c->value.secret_key.n > 0)
+        return have_source(c, w, next, err);
+    struct str relative = aws_environment(w, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    struct str full = aws_environment(w, "AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    if (relative.n > 0)
+        full = arena_printf(w->arena, CONTAINER_HOST "%.*s", STR_ARG(relative));
+    return full.n > 0 ? ask_container(c, w, full, next, err) : ask_metadata(c, w, next, err);
+}

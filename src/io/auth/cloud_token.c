@@ -1,0 +1,277 @@
+#include "io/auth/cloud_token.h"
+
+#include "base/base64.h"
+#include "base/crypto/hash.h"
+#include "base/crypto/rsa.h"
+#include "base/json/writer.h"
+#include "base/url/url.h"
+#include "io/auth/json_members.h"
+#include "io/auth/oauth.h"
+
+#define ASSERTION_TYPE "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
+#define ASSERTION_S    600
+
+/* ---- Microsoft Entra ---- */
+
+struct cloud {
+    struct str name, login, audience;
+};
+static const struct cloud clouds[] = {
+    { STR_INIT("AzurePublic"), STR_INIT("https://login.microsoftonline.com/"),
+      STR_INIT("https://monitor.azure.com/") },
+    { STR_INIT("AzureChina"), STR_INIT("https://login.chinacloudapi.cn/"),
+      STR_INIT("https://monitor.azure.cn/") },
+    { STR_INIT("AzureGovernment"), STR_INIT("https://login.microsoftonline.us/"),
+      STR_INIT("https://monitor.azure.us/") },
+};
+
+static struct str scope_of(struct arena *a, const struct azuread_config *c,
+                           const struct cloud *cloud)
+{
+    return c->scope.n ? c->scope : arena_printf(a, "%.*s/.default", STR_ARG(cloud->audience));
+}
+
+/* The machine's own identity. It is asked for a resource, which is a scope without its ending. */
+static void ask_machine(const struct token_world *w, struct str client_id, struct str scope,
+                        struct token_request *q)
+{
+    struct buf query = { 0 };
+    struct str ending = STR("/.default");
+    http_form_add(&query, "api-version", STR("2018-02-01"));
+    if (client_id.n)
+        http_form_add(&query, "client_id", client_id);
+    http_form_add(&query, "resource",
+                  str_ends(scope, ending) ? str_sub(scope, 0, scope.n - ending.n) : scope);
+    *q = (struct token_request){ .more = { STR("Metadata"), STR("true") }, .machine = true };
+    q->url = arena_printf(w->arena, "http://169.254.169.254/metadata/identity/oauth2/token?%.*s",
+                          STR_ARG(buf_view(&query)));
+    buf_deinit(&query);
+}
+
+struct login { /* secret or assertion */
+    struct str tenant, client, secret, assertion;
+};
+
+static struct str login_url(const struct token_world *w, const struct cloud *cloud,
+                            struct str tenant)
+{
+    struct str host = w->environment(w->arg, "AZURE_AUTHORITY_HOST");
+    host = host.n ? host : cloud->login;
+    return arena_printf(w->arena, "%.*s%s%.*s/oauth2/v2.0/token", STR_ARG(host),
+                        str_ends(host, STR("/")) ? "" : "/", STR_ARG(tenant));
+}
+
+static void ask_login(const struct token_world *w, const struct cloud *cloud, struct str scope,
+                      const struct login *l, struct token_request *q)
+{
+    struct buf form = { 0 };
+    http_form_add(&form, "client_id", l->client);
+    http_form_add(&form, "grant_type", STR("client_credentials"));
+    http_form_add(&form, "scope", scope);
+    if (l->secret.n) {
+        http_form_add(&form, "client_secret", l->secret);
+    } else {
+        http_form_add(&form, "client_assertion_type", STR(ASSERTION_TYPE));
+        http_form_add(&form, "client_assertion", l->assertion);
+    }
+    *q = (struct token_request){ .url = login_url(w, cloud, l->tenant),
+                                 .form = arena_str_take(w->arena, &form) };
+}
+
+/* The base64 text of the first certificate of a PEM file. */
+static bool first_certificate(struct str pem, struct str *text)
+{
+    struct str begin = STR("-----BEGIN CERTIFICATE-----"), end = STR("-----END CERTIFICATE-----");
+    size_t at = str_find(pem, begin);
+    if (at == STR_NPOS)
+        return false;
+    *text = str_from(pem, at + begin.n);
+    at = str_find(*text, end);
+    *text = str_sub(*text, 0, at);
+    return at != STR_NPOS;
+}
+
+static void write_head(struct buf *json, struct str certificate, struct str der, bool with_chain)
+{
+    struct json_writer jw;
+    struct buf print = { 0 }, plain = { 0 };
+    uint8_t sha1[SHA1_BYTES];
+    hash_sha1(der, sha1);
+    base64_encode(str_of((const char *)sha1, sizeof sha1), BASE64_URL, &print);
+    json_writer_init(&jw, json);
+    jw_object(&jw);
+    jw_kv(&jw, STR("alg"), STR("RS256"));
+    jw_kv(&jw, STR("typ"), STR("JWT"));
+    jw_kv(&jw, STR("x5t"), buf_view(&print));
+    if (with_chain) {
+        for (size_t i = 0; i < certificate.n; i++)
+            if (!ascii_is_space(certificate.p[i]))
+                buf_byte(&plain, certificate.p[i]);
+        jw_key_array(&jw, STR("x5c"));
+        jw_str(&jw, buf_view(&plain));
+        jw_array_end(&jw);
+    }
+    jw_object_end(&jw);
+    buf_deinit(&print);
+    buf_deinit(&plain);
+}
+
+static void write_claims(struct buf *json, const struct token_world *w, struct str client,
+                         struct str url)
+{
+    struct json_writer jw;
+    json_writer_init(&jw, json);
+    jw_object(&jw);
+    jw_kv(&jw, STR("aud"), url);
+    jw_kv(&jw, STR("iss"), client);
+    jw_kv(&jw, STR("sub"), client);
+    jw_kv(&jw, STR("jti"), w->id);
+    jw_kv_i64(&jw, STR("nbf"), w->now.s);
+    jw_kv_i64(&jw, STR("exp"), w->now.s + ASSERTION_S);
+    jw_object_end(&jw);
+}
+
+/* A JWT that is signed with the key of a certificate that Entra knows. */
+static bool sign_assertion(const struct token_world *w, const struct azuread_identity *i,
+                           struct str url, struct str *assertion, struct err *err)
+{
+    struct str pem, key, certificate;
+    if (!w->read_file(w->arg, i->certificate_path, &pem, err))
+        return err_wrap(err, "failed to read certificate file");
+    key = pem;
+    if (i->certificate_key_path.n && !w->read_file(w->arg, i->certificate_key_path, &key, err))
+        return err_wrap(err, "failed to read private key file");
+    struct buf der = { 0 }, head = { 0 }, claims = { 0 };
+    if (!first_certificate(pem, &certificate) || !base64_decode(certificate, BASE64_STD, &der)) {
+        buf_deinit(&der);
+        return err_set(err, ERR_INVALID, "failed to parse certificate data: no certificate in PEM");
+    }
+    struct arena *a = w->arena;
+    write_head(&head, certificate, arena_str_take(a, &der), i->send_certificate_chain);
+    write_claims(&claims, w, i->client_id, url);
+    return oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key, RSA_SHA256,
+                     assertion, err);
+}
+
+/* What Microsoft's libraries look for, in this order: the environment, a projected token, the machine. */
+static bool ask_chain(const struct token_world *w, const struct azuread_identity *i,
+                      const struct cloud *cloud, struct str scope, struct token_request *q,
+                      struct err *err)
+{
+    struct login l = { .tenant = i->tenant_id,
+                       .client = w->environment(w->arg, "AZURE_CLIENT_ID"),
+                       .secret = w->environment(w->arg, "AZURE_CLIENT_SECRET") };
+    struct str file = w->environment(w->arg, "AZURE_FEDERATED_TOKEN_FILE");
+    l.tenant = l.tenant.n ? l.tenant : w->environment(w->arg, "AZURE_TENANT_ID");
+    if (!l.tenant.n || !l.client.n || !(l.secret.n || file.n)) {
+        ask_machine(w, l.client, scope, q);
+        return true;
+    }
+    if (!l.secret.n && !w->read_file(w->arg, file, &l.assertion, err))
+        return false;
+    ask_login(w, cloud, scope, &l, q);
+    return true;
+}
+
+bool token_request_azure(const struct token_world *w, const struct azuread_config *c,
+                         struct token_request *q, struct err *err)
+{
+    const struct cloud *cloud = &clouds[0];
+    const struct azuread_identity *i;
+    for (size_t k = 0; k < ARRAY_LEN(clouds); k++)
+        if (str_eq(c->cloud, clouds[k].name))
+            cloud = &clouds[k];
+    struct str scope = scope_of(w->arena, c, cloud);
+    if ((i = c->managed_identity)) {
+        ask_machine(w, i->client_id, scope, q);
+        return true;
+    }
+    if ((i = c->sdk))
+        return ask_chain(w, i, cloud, scope, q, err);
+    i = c->oauth ? c->oauth : c->workload_identity ? c->workload_identity : c->certificate;
+    struct login l = { .tenant = i->tenant_id,
+                       .client = i->client_id,
+                       .secret = c->oauth ? i->client_secret : STR_EMPTY };
+    bool ok =
+        c->oauth || (c->workload_identity
+                         ? w->read_file(w->arg, i->token_file_path, &l.assertion, err)
+                         : sign_assertion(w, i, login_url(w, cloud, l.tenant), &l.assertion, err));
+    if (ok)
+        ask_login(w, cloud, scope, &l, q);
+    return ok;
+}
+
+/* ---- Google ---- */
+
+/* The credentials file that is configured, else that of the environment or of gcloud; empty: there is none. */
+static bool find_file(const struct token_world *w, struct str path, struct str *text,
+                      struct err *err)
+{
+    struct str home = w->environment(w->arg, "HOME");
+    struct err missing = { 0 };
+    *text = STR_EMPTY;
+    path = path.n ? path : w->environment(w->arg, "GOOGLE_APPLICATION_CREDENTIALS");
+    if (path.n)
+        return w->read_file(w->arg, path, text, err);
+    path = arena_printf(w->arena, "%.*s/.config/gcloud/application_default_credentials.json",
+                        STR_ARG(home));
+    if (!home.n || w->read_file(w->arg, path, text, &missing) || missing.code == ERR_NOT_FOUND)
+        return true;
+    return err_copy(err, &missing);
+}
+
+/* The form that makes a token of what a file of credentials holds. */
+static bool write_form(const struct token_world *w, struct str text, struct str scope,
+                       struct token_request *q, struct err *err)
+{
+    struct str type = STR_EMPTY, key = STR_EMPTY, client = STR_EMPTY, secret = STR_EMPTY,
+               refresh = STR_EMPTY;
+    struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT),
+                                      .scopes = { &scope, 1 } };
+    const struct json_member members[] = { { "type", .text = &type },
+                                           { "token_uri", .text = &q->url },
+                                           { "client_email", .text = &jwt.iss },
+                                           { "private_key_id",
+                                             .text = &jwt.client_certificate_key_id },
+                                           { "private_key", .text = &key },
+                                           { "client_id", .text = &client },
+                                           { "client_secret", .text = &secret },
+                                           { "refresh_token", .text = &refresh },
+                                           { 0 } };
+    if (!members_parse(w->arena, text, members, MEMBERS_LENIENT, err))
+        return false;
+    jwt.token_url = q->url =
+        q->url.n ? arena_str(w->arena, q->url) : STR("https://oauth2.googleapis.com/token");
+    if (str_eq(type, STR("service_account")))
+        return oauth_jwt_form(w->arena, &jwt, key, w->now, w->id, &q->form, err);
+    if (!str_eq(type, STR("authorized_user")))
+        return err_set(err, ERR_INVALID, "credentials of the type \"%.*s\" are not supported",
+                       STR_ARG(type));
+    struct buf form = { 0 };
+    http_form_add(&form, "client_id", client);
+    http_form_add(&form, "client_secret", secret);
+    http_form_add(&form, "grant_type", STR("refresh_token"));
+    http_form_add(&form, "refresh_token", refresh);
+    q->form = arena_str_take(w->arena, &form);
+    return true;
+}
+
+bool token_request_google(const struct token_world *w, const struct google_identity *c,
+                          struct token_request *q, struct err *err)
+{
+    struct str text = c->credentials;
+    struct buf url = { 0 };
+    if (!text.n && !find_file(w, c->credentials_file, &text, err))
+        return err_wrap(err, "error finding default Google credentials");
+    *q = (struct token_request){ 0 };
+    if (text.n)
+        return write_form(w, text, c->scope, q, err) ||
+               err_wrap(err, "error reading Google credentials");
+    buf_c(&url, "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/"
+                "default/token?scopes=");
+    http_query_escape(&url, c->scope);
+    q->url = arena_str_take(w->arena, &url);
+    q->more = (struct http_header){ STR("Metadata-Flavor"), STR("Google") };
+    q->machine = true;
+    return true;
+}

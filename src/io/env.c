@@ -1,9 +1,0 @@
-#include "io/env.h"
-
-#include <stdlib.h>
-
-struct str env_get(const char *name)
-{
-    const char *value = getenv(name);
-    return value ? str_c(value) : (struct str){ 0 };
-}

@@ -1,0 +1,125 @@
+/* Command lines as kingpin reads them, because the peers' users know its rules: --name=value and --name value, --no-name
+ * for booleans, short flags (-o json, -ojson, -isa), flags before and after commands, `--` ends flags, @FILE expands to the
+ * lines of a file, a default subcommand. Errors are worded as kingpin words them.
+ *
+ * Flags and commands are tables; values land in one struct of the program, at the rows' offsets. Texts point into argv or
+ * the arena. Upstream: alecthomas/kingpin v2. */
+#ifndef TOCSIN_IO_FLAGS_FLAG_H
+#define TOCSIN_IO_FLAGS_FLAG_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "base/str.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum flag_kind {
+    FLAG_BOOL,          /* bool */
+    FLAG_STR,           /* struct str */
+    FLAG_STRS,          /* struct str_list, repeatable */
+    FLAG_I64,           /* int64_t */
+    FLAG_F64,           /* double */
+    FLAG_GO_DURATION,   /* int64_t ns; days and weeks, too */
+    FLAG_PROM_DURATION, /* int64_t ms */
+    FLAG_BYTES,         /* int64_t; "512MB", "1GiB" */
+    FLAG_ENUM,          /* struct str, one of `choices` */
+    FLAG_EXISTING_FILE, /* struct str */
+    FLAG_HEADING,       /* not a flag: see FLAGS_HEADING() */
+};
+
+struct flag {
+    const char *name;
+    char letter; /* 0: none */
+    enum flag_kind kind;
+    size_t offset;
+    const char *fallback; /* text of the default; NULL: zero value */
+    const char *help;
+    const char *placeholder; /* for help; NULL: the name in capitals */
+    const char *choices;     /* "a,b,c" of FLAG_ENUM */
+    const char
+        *choice; /* what such a one is called when it is refused, "log level"; NULL: "enum value" */
+    bool any_case; /* of FLAG_ENUM: taken in any letter case, kept in that of `choices` */
+    bool required, hidden;
+    bool secret;   /* its text may hold passwords: nobody is shown it */
+    bool inactive; /* accepted and checked, has no effect here: one warning when given */
+};
+
+/* A table entry that starts a topic in the help. The topic extends to the next heading. Inactive flags
+ * are always listed last, under a common heading, wherever they are in the table. */
+#define FLAGS_HEADING(title) { .name = "", .kind = FLAG_HEADING, .help = (title) }
+
+struct command_arg {
+    const char *name, *help;
+    bool repeated; /* struct str_list at offset; else struct str */
+    bool required;
+    bool existing; /* the path of a file */
+    size_t offset;
+};
+
+struct ctl;
+struct command {
+    const char *name;
+    const char *help;     /* a one-line summary, optionally followed by a blank line and details */
+    const char *examples; /* shell command lines, one per line; % stands for the program's name */
+    const struct flag *flags;
+    size_t flags_count;
+    const struct command_arg *args;
+    size_t args_count;
+    const struct command *commands; /* subcommands */
+    size_t commands_count;
+    bool is_default;           /* of its parent */
+    int (*run)(struct ctl *c); /* leaf: exit code */
+};
+
+/* A default for a flag from elsewhere (amtool's config file): true and *value if it has one. */
+typedef bool flag_source(void *arg, struct str name, struct str *value);
+
+#define COMMAND_DEPTH_MAX 6
+struct command_line {
+    struct arena *arena;
+    void *values;
+    flag_source *
+        source; /* may be NULL; asked for flags of the program and of the last command that were not given */
+    void *source_arg;
+    /* result */
+    const struct command *path[COMMAND_DEPTH_MAX];
+    size_t depth;          /* path[0] is the program itself */
+    size_t named_depth;    /* how much of it was named; the rest are defaults */
+    bool nothing_named;    /* no command, though there are some: help is due */
+    struct str_list given; /* names of the flags that were given */
+    bool help, help_long, help_man, version;
+};
+
+/* Puts the lines of each @FILE in its place, in the arena. command_line_parse() does so itself: this is for who parses twice. */
+MUST_CHECK bool command_line_expand(struct arena *a, int *argc, char ***argv, struct err *err);
+/* Reads argv[1..]. The program itself is a command without a name; --help and --version are built in. On success the
+ * defaults are in *values too. When help or version was asked for, required flags are not missed. */
+MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command *program, int argc,
+                                   char **argv, struct err *err);
+bool command_line_given(const struct command_line *cl, struct str name);
+const struct command *command_line_leaf(
+    const struct command_line *cl); /* NULL: a group without a default was named */
+
+/* In the tables; NULL: none. */
+const struct command *command_child(const struct command *c, struct str name);
+const struct command *command_default(const struct command *c);
+const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
+                                char letter); /* innermost; by letter, if not 0 */
+
+/* Appends the help that the parsed command line requests: the page of the named command, all commands
+ * for --help-long, or a man page for --help-man. name is the program's name. description has the form
+ * of a command's help; its paragraphs are wrapped and its indented lines are kept as they are. */
+void command_line_help(const struct command_line *cl, const char *name, const char *description,
+                       struct buf *out);
+/* Returns the first line of a help text, as a slice of it. */
+struct str help_summary(const char *help);
+/* Appends the candidates for the last word of argv, one per line. argv excludes the program's name. */
+void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out);
+/* Appends the bash or zsh script that installs completion for the program with this name. */
+void command_line_completion_script(const char *name, bool zsh, struct buf *out);
+extern const struct command command_line_help_command; /* `help`, for programs that have commands */
+
+#endif

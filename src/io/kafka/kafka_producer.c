@@ -1,0 +1,198 @@
+#include "io/kafka/kafka_producer.h"
+
+#include "base/buf.h"
+#include "base/log.h"
+#include "base/mem.h"
+
+#include <dlfcn.h>
+#include <librdkafka/rdkafka.h>
+#include <pthread.h>
+
+/* ---- the library ---- */
+
+#define FUNCTIONS(X)                                                                               \
+    X(conf_new)                                                                                    \
+    X(conf_destroy)                                                                                \
+    X(conf_set) X(conf_set_opaque) X(conf_set_events) X(conf_set_background_event_cb) X(new)       \
+        X(destroy) X(topic_new) X(topic_destroy) X(produce) X(flush) X(purge) X(err2str)           \
+            X(event_type) X(event_error) X(event_message_next) X(event_destroy) X(queue_get_main)  \
+                X(queue_get_background) X(queue_forward) X(queue_destroy)
+
+static struct {
+#define X(name) __typeof__(rd_kafka_##name) *name;
+    FUNCTIONS(X)
+#undef X
+} rd;
+static char load_error[256];
+
+static void load(void)
+{
+    void *lib = dlopen("librdkafka.so.1", RTLD_NOW | RTLD_LOCAL);
+    const char *why = lib ? NULL : dlerror();
+#define X(name)                                                                                    \
+    if (!why && !(*(void **)&rd.name = dlsym(lib, "rd_kafka_" #name)))                             \
+        why = "it has no rd_kafka_" #name;
+    FUNCTIONS(X)
+#undef X
+    if (why)
+        (void)snprintf(load_error, sizeof load_error, "%s", why);
+}
+
+/* ---- options ---- */
+
+struct setup {
+    rd_kafka_conf_t *conf;
+    struct err *err;
+    bool ok;
+};
+
+static void set(struct setup *s, const char *key, struct str value)
+{
+    char why[256];
+    struct buf z = { 0 };
+    buf_printf(&z, "%.*s", STR_ARG(value));
+    buf_byte(&z, '\0');
+    if (s->ok && value.n && rd.conf_set(s->conf, key, z.p, why, sizeof why) != RD_KAFKA_CONF_OK)
+        s->ok = err_set(s->err, ERR_INVALID, "kafka: %s", why);
+    buf_deinit(&z);
+}
+
+static void set_tls(struct setup *s, const struct http_tls_config *tls)
+{
+    set(s, "security.protocol", tls ? STR("ssl") : STR("plaintext"));
+    if (!tls)
+        return;
+    set(s, "ssl.ca.location", tls->ca_file);
+    set(s, "ssl.ca.pem", tls->ca);
+    set(s, "ssl.certificate.location", tls->cert_file);
+    set(s, "ssl.certificate.pem", tls->cert);
+    set(s, "ssl.key.location", tls->key_file);
+    set(s, "ssl.key.pem", tls->key);
+    set(s, "ssl.endpoint.identification.algorithm",
+        tls->insecure_skip_verify ? STR("none") : STR("https"));
+    set(s, "enable.ssl.certificate.verification",
+        tls->insecure_skip_verify ? STR("false") : STR("true"));
+}
+
+static void set_all(struct setup *s, const struct kafka_producer_options *o)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < o->brokers.n; i++)
+        buf_printf(&text, "%s%.*s", i ? "," : "", STR_ARG(o->brokers.v[i]));
+    set(s, "bootstrap.servers", buf_view(&text));
+    buf_reset(&text);
+    buf_i64(&text, o->messages_max > 0 ? o->messages_max : 1024);
+    set(s, "queue.buffering.max.messages", buf_view(&text));
+    buf_deinit(&text);
+    set(s, "client.id", o->client_id.n ? o->client_id : STR("alertmanager"));
+    set(s, "acks",
+        str_eq(o->acks, STR("all"))    ? STR("all")
+        : str_eq(o->acks, STR("none")) ? STR("0")
+                                       : STR("1"));
+    set(s, "compression.codec", o->compression);
+    set(s, "log_level", STR("0"));
+    set_tls(s, o->tls);
+}
+
+/* ---- messages ---- */
+
+struct kafka_producer {
+    rd_kafka_t *client;
+    rd_kafka_topic_t *topic;
+    struct buf topic_name; /* ends with a NUL */
+    void (*failed)(void *arg, struct str category, struct str why);
+    void *arg;
+};
+
+static struct str category_of(rd_kafka_resp_err_t e)
+{
+    if (e == RD_KAFKA_RESP_ERR__MSG_TIMED_OUT || e == RD_KAFKA_RESP_ERR__TIMED_OUT ||
+        e == RD_KAFKA_RESP_ERR__PURGE_QUEUE)
+        return STR("timeout");
+    if (e == RD_KAFKA_RESP_ERR__TRANSPORT || e == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN ||
+        e == RD_KAFKA_RESP_ERR__RESOLVE)
+        return STR("network");
+    return e > 0 ? STR("broker") : STR("unknown"); /* what brokers answer is positive */
+}
+
+static void on_event(rd_kafka_t *client, rd_kafka_event_t *event, void *opaque)
+{
+    const struct kafka_producer *p = opaque;
+    const rd_kafka_message_t *m;
+    (void)client;
+    if (rd.event_type(event) == RD_KAFKA_EVENT_ERROR &&
+        rd.event_error(event) == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN)
+        log_warn("No broker of Kafka can be reached; messages wait",
+                 LOG_STR("topic", str_c(p->topic_name.p)));
+    while (rd.event_type(event) == RD_KAFKA_EVENT_DR && (m = rd.event_message_next(event)) != NULL)
+        if (m->err)
+            p->failed(p->arg, category_of(m->err), str_c(rd.err2str(m->err)));
+    rd.event_destroy(event);
+}
+
+/* What became of messages is told on the library's own thread: nobody has to poll. */
+static void hear_in_background(rd_kafka_t *client)
+{
+    rd_kafka_queue_t *events = rd.queue_get_main(client),
+                     *background = rd.queue_get_background(client);
+    rd.queue_forward(events, background);
+    rd.queue_destroy(background);
+    rd.queue_destroy(events);
+}
+
+bool kafka_producer_send(struct kafka_producer *p, struct str key, struct str value)
+{
+    return rd.produce(p->topic, RD_KAFKA_PARTITION_UA, RD_KAFKA_MSG_F_COPY,
+                      (void *)(uintptr_t)value.p, value.n, key.p, key.n, NULL) == 0;
+}
+
+/* ---- life ---- */
+
+struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *o, struct err *err)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    char why[256] = "";
+    pthread_once(&once, load);
+    if (load_error[0]) {
+        (void)err_set(err, ERR_IO,
+                      "kafka: librdkafka (Debian's package librdkafka1) can't be loaded: %s",
+                      load_error);
+        return NULL;
+    }
+    struct setup s = { rd.conf_new(), err, true };
+    struct kafka_producer *p = MEM_NEW(struct kafka_producer);
+    *p = (struct kafka_producer){ .failed = o->failed, .arg = o->arg };
+    buf_printf(&p->topic_name, "%.*s", STR_ARG(o->topic));
+    buf_byte(&p->topic_name, '\0');
+    set_all(&s, o);
+    rd.conf_set_opaque(s.conf, p);
+    rd.conf_set_events(s.conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR);
+    rd.conf_set_background_event_cb(s.conf, on_event);
+    p->client = s.ok ? rd.new(RD_KAFKA_PRODUCER, s.conf, why, sizeof why) : NULL;
+    if (!p->client) {
+        rd.conf_destroy(s.conf);
+        buf_deinit(&p->topic_name);
+        mem_free(p);
+        if (s.ok)
+            (void)err_set(err, ERR_INVALID, "kafka: %s", why);
+        return NULL;
+    }
+    hear_in_background(p->client);
+    p->topic = rd.topic_new(p->client, p->topic_name.p, NULL);
+    return p;
+}
+
+void kafka_producer_close(struct kafka_producer *p, int wait_ms)
+{
+    if (!p)
+        return;
+    if (rd.flush(p->client, wait_ms) != 0) {
+        (void)rd.purge(p->client, RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_INFLIGHT |
+                                      RD_KAFKA_PURGE_F_NON_BLOCKING);
+        (void)rd.flush(p->client, 1000);
+    }
+    rd.topic_destroy(p->topic);
+    rd.destroy(p->client);
+    buf_deinit(&p->topic_name);
+    mem_free(p);
+}

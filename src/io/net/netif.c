@@ -1,0 +1,126 @@
+/* Addresses of the machine's interfaces: getifaddrs and the kernel's routing tables, by go-sockaddr's rules.
+ *
+ * GetPrivateIP: of the addresses of all interfaces that are up, forwardable and private, the first by rank().
+ * GetPublicIP: the same of those that are not private. */
+#include "io/net/netif.h"
+
+#include "io/net/addr.h"
+
+#include <ifaddrs.h>
+#include <limits.h>
+#include <net/if.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+/* The interface of the default route in /proc/net/route: destination and mask are zero. */
+static bool default_interface_v4(char name[IF_NAMESIZE])
+{
+    FILE *f = fopen("/proc/net/route", "re");
+    char line[256];
+    bool found = false;
+    if (!f)
+        return false;
+    while (!found && fgets(line, sizeof line, f)) {
+        char device[IF_NAMESIZE + 1], destination[16], gateway[16], flags[8], refs[16], use[16],
+            metric[16], mask[16];
+        found = sscanf(line, "%16s %15s %15s %7s %15s %15s %15s %15s", device, destination, gateway,
+                       flags, refs, use, metric, mask) == 8 &&
+                strcmp(destination, "00000000") == 0 && strcmp(mask, "00000000") == 0;
+        if (found)
+            snprintf(name, IF_NAMESIZE, "%.15s", device);
+    }
+    fclose(f);
+    return found;
+}
+
+/* In /proc/net/ipv6_route: prefix ::/0 on something that is not the loopback interface. */
+static bool default_interface_v6(char name[IF_NAMESIZE])
+{
+    FILE *f = fopen("/proc/net/ipv6_route", "re");
+    char line[256];
+    bool found = false;
+    if (!f)
+        return false;
+    while (!found && fgets(line, sizeof line, f)) {
+        char destination[33], length[3], device[IF_NAMESIZE + 1];
+        found = sscanf(line, "%32s %2s %*s %*s %*s %*s %*s %*s %*s %16s", destination, length,
+                       device) == 3 &&
+                strcmp(length, "00") == 0 && strspn(destination, "0") == 32 &&
+                strcmp(device, "lo") != 0;
+        if (found)
+            snprintf(name, IF_NAMESIZE, "%.15s", device);
+    }
+    fclose(f);
+    return found;
+}
+
+static bool forwardable(const struct ip *ip)
+{
+    return !ip_is_loopback(ip) && !ip_is_unspecified(ip) && !ip_is_link_local(ip) &&
+           !(ip->n == 4 ? ip->b[0] >= 224 : ip->b[0] == 0xff);
+}
+
+/* RFC 6890's private blocks: 1918 and 4193, and the shared address space of carriers. */
+static bool is_private(const struct ip *ip)
+{
+    return ip_is_private(ip) || (ip->n == 4 && ip->b[0] == 100 && (ip->b[1] & 0xc0) == 64);
+}
+
+/* Lower is better: on the default route's interface, then IPv4, then the larger network. */
+static unsigned rank(const struct ifaddrs *i, const struct ip *ip, const char *default_interface)
+{
+    struct addr mask;
+    unsigned prefix = 0;
+    if (i->ifa_netmask && addr_from_sockaddr(&mask, i->ifa_netmask))
+        for (size_t k = 0; k < mask.ip.n; k++)
+            prefix += (unsigned)__builtin_popcount(mask.ip.b[k]);
+    return (strcmp(i->ifa_name, default_interface) ? 512U : 0U) + (ip->n == 4 ? 0U : 256U) + prefix;
+}
+
+static bool pick(bool private_one, struct ip *out)
+{
+    char name[IF_NAMESIZE] = "";
+    struct ifaddrs *list;
+    unsigned best = UINT_MAX;
+    if (!default_interface_v4(name))
+        (void)default_interface_v6(name);
+    if (getifaddrs(&list) != 0)
+        return false;
+    for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
+        struct addr a;
+        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) ||
+            !forwardable(&a.ip) || is_private(&a.ip) != private_one || rank(i, &a.ip, name) >= best)
+            continue;
+        best = rank(i, &a.ip, name);
+        *out = a.ip;
+    }
+    freeifaddrs(list);
+    return best != UINT_MAX;
+}
+
+bool netif_private_ip(struct ip *ip)
+{
+    return pick(true, ip);
+}
+
+bool netif_public_ip(struct ip *ip)
+{
+    return pick(false, ip);
+}
+
+bool netif_has_ip(const struct ip *ip)
+{
+    struct ifaddrs *list;
+    if (getifaddrs(&list) != 0)
+        return false;
+
+    bool found = false;
+    for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next) {
+        struct addr a;
+        found = i->ifa_addr && addr_from_sockaddr(&a, i->ifa_addr) && ip_eq(&a.ip, ip);
+    }
+    freeifaddrs(list);
+    return found;
+}

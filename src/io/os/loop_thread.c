@@ -1,0 +1,61 @@
+#include "io/os/loop_thread.h"
+
+#include "io/os/clock_io.h"
+
+#define DRAIN_POLL_MS 10
+
+static void run(void *loop)
+{
+    loop_run(loop);
+}
+
+bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop, struct err *err)
+{
+    t->loop = loop;
+    return thread_start(&t->thread, name, run, loop, err);
+}
+
+void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *arg)
+{
+    if (!t->thread.started)
+        return;
+    t->last = (struct loop_call){ .run = end, .arg = arg };
+    loop_post(t->loop, &t->last);
+    thread_join(&t->thread);
+}
+
+static void stop(void *loop)
+{
+    loop_stop(loop);
+}
+
+void loop_thread_stop(struct loop_thread *t)
+{
+    loop_thread_stop_by(t, stop, t->loop);
+}
+
+struct drain {
+    struct loop *loop;
+    struct loop_timer timer;
+    mono_ms until;
+    bool (*is_through)(void *arg);
+    void *arg;
+};
+
+static void look(void *arg)
+{
+    struct drain *d = arg;
+    if (d->is_through(d->arg) || !mono_before(loop_now(d->loop), d->until))
+        loop_stop(d->loop);
+    else
+        loop_timer_in(d->loop, &d->timer, DRAIN_POLL_MS);
+}
+
+void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg),
+                       void *arg)
+{
+    struct drain d = {
+        t->loop, { .fire = look, .arg = &d }, mono_add(clock_mono(), most_ms), is_through, arg
+    };
+    loop_thread_stop_by(t, look, &d);
+}

@@ -1,0 +1,36 @@
+#include "io/os/parallel.h"
+
+#include "io/os/thread.h"
+
+#include <stdatomic.h>
+
+struct jobs {
+    size_t n;
+    _Atomic size_t next;
+    void (*one)(void *job, size_t i);
+    void *job;
+};
+
+static void work(void *arg)
+{
+    struct jobs *j = arg;
+    for (size_t i; (i = atomic_fetch_add(&j->next, 1)) < j->n;)
+        j->one(j->job, i);
+}
+
+void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
+                  void *job)
+{
+    struct thread helpers[PARALLEL_THREADS_MAX] = { 0 };
+    struct jobs j = { .n = n, .one = one, .job = job };
+    struct err ignored;
+    size_t count = threads < PARALLEL_THREADS_MAX ? threads : PARALLEL_THREADS_MAX;
+    if (count >= n)
+        count = n ? n - 1 : 0;
+    for (size_t i = 0; i < count; i++)
+        if (!thread_start(&helpers[i], name, work, &j, &ignored))
+            break; /* fewer do it, too */
+    work(&j);
+    for (size_t i = 0; i < count; i++)
+        thread_join(&helpers[i]);
+}

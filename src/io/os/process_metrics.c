@@ -1,0 +1,185 @@
+/* /proc read when metrics are collected: the Go client's process collector. What cannot be read keeps its last value. */
+#include "io/os/process_metrics.h"
+
+#include "base/metric_global.h"
+#include "base/num.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+struct process_stats {
+    struct fcounter cpu_seconds;
+    struct gauge open_fds, max_fds, virtual_memory_bytes, virtual_memory_max_bytes,
+        resident_memory_bytes, start_time_seconds;
+    struct fcounter network_receive_bytes, network_transmit_bytes;
+};
+
+static const struct metric_desc descs[] = {
+    METRIC(FCOUNTER, struct process_stats, cpu_seconds, "process_cpu_seconds_total",
+           "CPU time that all threads have consumed, in user mode and in the kernel."),
+    METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds",
+           "Soft limit on file descriptors (RLIMIT_NOFILE)."),
+    METRIC(FCOUNTER, struct process_stats, network_receive_bytes,
+           "process_network_receive_bytes_total",
+           "Incoming IP traffic of the process's network namespace."),
+    METRIC(FCOUNTER, struct process_stats, network_transmit_bytes,
+           "process_network_transmit_bytes_total",
+           "Outgoing IP traffic of the process's network namespace."),
+    METRIC(GAUGE, struct process_stats, open_fds, "process_open_fds", "File descriptors in use."),
+    METRIC(GAUGE, struct process_stats, resident_memory_bytes, "process_resident_memory_bytes",
+           "Physical memory that the process occupies (RSS), including mapped files."),
+    METRIC(GAUGE, struct process_stats, start_time_seconds, "process_start_time_seconds",
+           "Unix time at which the process started."),
+    METRIC(GAUGE, struct process_stats, virtual_memory_bytes, "process_virtual_memory_bytes",
+           "Address space that the process has mapped."),
+    METRIC(GAUGE, struct process_stats, virtual_memory_max_bytes,
+           "process_virtual_memory_max_bytes", "Soft limit on the address space (RLIMIT_AS)."),
+};
+
+enum { TEXT_MAX = 8192 };
+
+static struct str read_text(const char *path, char buffer[TEXT_MAX])
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return STR_EMPTY;
+    size_t n = 0;
+    ssize_t got;
+    while (n < TEXT_MAX && (got = read(fd, buffer + n, TEXT_MAX - n)) > 0)
+        n += (size_t)got;
+    close(fd);
+    return str_of(buffer, n);
+}
+
+/* The nth (from 0) field of white space separated text as a number; 0 if it is none. */
+static double field(struct str text, size_t nth)
+{
+    struct str word;
+    double v = 0;
+    size_t at = 0;
+    while (str_split(&text, ' ', &word)) {
+        if (word.n == 0)
+            continue;
+        if (at++ == nth)
+            return num_parse_f64(str_trim(word), &v, NULL) ? v : 0;
+    }
+    return 0;
+}
+
+static void set_total(struct fcounter *c, double v)
+{
+    double before = fcounter_get(c);
+    if (v > before)
+        fcounter_add(c, v - before);
+}
+
+/* The number behind `key` in a file with a line for each. */
+static double keyed_number(const char *path, struct str key)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text(path, buffer), line;
+    while (str_split(&text, '\n', &line))
+        if (str_starts(line, key))
+            return field(line, 1);
+    return 0;
+}
+
+static double boot_time(void)
+{
+    static double cached;
+    if (cached <= 0)
+        cached = keyed_number("/proc/stat", STR("btime "));
+    return cached;
+}
+
+uint64_t machine_oom_kills(void)
+{
+    return (uint64_t)keyed_number("/proc/vmstat", STR("oom_kill "));
+}
+
+uint64_t process_own_memory_bytes(void)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text("/proc/self/statm", buffer);
+    return (uint64_t)(field(text, 1) - field(text, 2)) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+/* Fields of /proc/self/stat after the name in parentheses; numbers as in proc(5), less three. */
+static void read_stat(struct process_stats *s)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text("/proc/self/stat", buffer);
+    size_t end = str_rfind_byte(text, ')');
+    if (end == STR_NPOS)
+        return;
+    text = str_from(text, end + 2);
+    double ticks = (double)sysconf(_SC_CLK_TCK);
+    set_total(&s->cpu_seconds, (field(text, 11) + field(text, 12)) / ticks);
+    gauge_set(&s->start_time_seconds, boot_time() + field(text, 19) / ticks);
+    gauge_set(&s->virtual_memory_bytes, field(text, 20));
+    gauge_set(&s->resident_memory_bytes, field(text, 21) * (double)sysconf(_SC_PAGESIZE));
+}
+
+static void count_fds(struct process_stats *s)
+{
+    DIR *d = opendir("/proc/self/fd");
+    if (!d)
+        return;
+    double n = 0;
+    struct dirent *e;
+    while ((e = readdir(d)) != NULL)
+        n += e->d_name[0] != '.';
+    closedir(d);
+    gauge_set(&s->open_fds, n - 1); /* less the one we read with */
+}
+
+static double limit_of(int resource)
+{
+    struct rlimit r;
+    if (getrlimit((__rlimit_resource_t)resource, &r) != 0)
+        return 0;
+    return r.rlim_cur == RLIM_INFINITY ? 18446744073709551615.0 : (double)r.rlim_cur;
+}
+
+/* The IpExt line of numbers in /proc/self/net/netstat, by the names of the line before. */
+static void read_network(struct process_stats *s)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text("/proc/self/net/netstat", buffer), line, names = STR_EMPTY, word;
+    while (str_split(&text, '\n', &line)) {
+        if (!str_starts(line, STR("IpExt:")))
+            continue;
+        if (names.n == 0) {
+            names = line;
+            continue;
+        }
+        for (size_t at = 0; str_split(&names, ' ', &word); at++) {
+            if (str_eq(word, STR("InOctets")))
+                set_total(&s->network_receive_bytes, field(line, at));
+            else if (str_eq(word, STR("OutOctets")))
+                set_total(&s->network_transmit_bytes, field(line, at));
+        }
+    }
+}
+
+static void collect(void *stats, void *arg)
+{
+    struct process_stats *s = stats;
+    (void)arg;
+    read_stat(s);
+    count_fds(s);
+    read_network(s);
+    gauge_set(&s->max_fds, limit_of(RLIMIT_NOFILE));
+    gauge_set(&s->virtual_memory_max_bytes, limit_of(RLIMIT_AS));
+}
+
+void process_metrics_register(struct metric_registry *r)
+{
+    static struct process_stats stats;
+    metric_registry_add(r, descs, ARRAY_LEN(descs), &stats, collect, NULL);
+    metric_registry_add_process(r);
+}

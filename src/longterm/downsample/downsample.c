@@ -1,0 +1,234 @@
+/* Divides one series into batches, each of which becomes one downsampled chunk. floats.c and
+ * histograms.c compute the aggregates of a batch.
+ *
+ * The chunks of the series are first split into runs that hold only floats or only histograms. A
+ * run is then divided into batches of about equal size. A batch of raw samples ends at the end of a
+ * window, and a batch of aggregates consists of whole input chunks.
+ *
+ * The borders of the batches affect the stored counter values and thus the results of queries. They
+ * are therefore placed exactly where Thanos places them. */
+#include "longterm/downsample/downsample_int.h"
+
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "tsdb/block/chunkenc/chunk.h"
+
+#include <math.h>
+
+/* The number of windows that a chunk should not exceed. */
+#define WINDOWS_TARGET 140
+/* The distance that raw samples are assumed to have. */
+#define RAW_INTERVAL_MS 60000
+/* The hard limit. It leaves room for partial windows at both ends and a counter's two raw
+ * points. */
+#define WINDOWS_MAX (XOR_SAMPLES_MAX - 5)
+
+static uint64_t distance_ms(int64_t mint, int64_t maxt)
+{
+    return maxt > mint ? (uint64_t)maxt - (uint64_t)mint : 0;
+}
+
+/* Returns the number of batches for a run of `samples` points from mint to maxt. The number of
+ * windows is estimated from the duration, and is reduced in proportion if points are missing. */
+static size_t batches_count(const struct downsampler *d, int64_t mint, int64_t maxt, size_t samples)
+{
+    const uint64_t duration_ms = distance_ms(mint, maxt);
+    const uint64_t windows = duration_ms / (uint64_t)d->to_ms;
+    const double samples_if_dense =
+        (double)duration_ms / (double)(d->from_ms ? d->from_ms : RAW_INTERVAL_MS);
+    const double density =
+        (double)samples < samples_if_dense ? (double)samples / samples_if_dense : 1;
+
+    const size_t expected = (size_t)((double)windows * density) + 1;
+    return expected / (WINDOWS_TARGET + 1) + 1;
+}
+
+bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err)
+{
+    if (n <= WINDOWS_MAX || distance_ms(mint, maxt) / (uint64_t)resolution_ms <= WINDOWS_MAX)
+        return true;
+    return err_set(err, ERR_LIMIT, "%zu samples are too far apart for one chunk", n);
+}
+
+bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint, int64_t maxt,
+               struct chunk_list *out, struct err *err)
+{
+    buf_reset(&d->encoded);
+    aggr_chunk_encode(c, &d->encoded);
+    const struct encoded_chunk chunk = { mint, maxt, CHUNK_AGGR, buf_view(&d->encoded) };
+    return chunk_list_add(out, &chunk, err);
+}
+
+/* Consecutive input chunks of one sample type. */
+struct run {
+    const struct encoded_chunk *chunks;
+    const struct aggr_chunk *aggregates; /* the same chunks, parsed; NULL for raw input */
+    size_t count;
+    bool histograms;
+};
+
+/* ---- raw input ---- */
+
+/* Returns the value that decides whether a sample is NaN or a staleness marker. */
+static double scalar_of(const struct raw_sample *s)
+{
+    return s->h ? s->h->sum : s->fh ? s->fh->sum : f64_from_bits(s->v);
+}
+
+/* Decodes the run into d->samples, without staleness markers. Histograms are stored in `arena`. */
+static bool decode_run(struct downsampler *d, const struct run *run, struct arena *arena,
+                       struct err *err)
+{
+    struct raw_samples *s = &d->samples;
+    s->n = 0;
+    for (size_t i = 0; i < run->count; i++) {
+        const size_t first = s->n;
+        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, NULL, arena, s, err))
+            return false;
+
+        size_t kept = first;
+        for (size_t k = first; k < s->n; k++)
+            if (!is_stale_nan(scalar_of(&s->v[k])))
+                s->v[kept++] = s->v[k];
+        s->n = kept;
+
+        /* The samples within a chunk are in order. */
+        if (first > 0 && kept > first && !check_order(s->v[first - 1].t, s->v[first].t, err))
+            return false;
+    }
+    return true;
+}
+
+/* Writes one batch. Its NaN samples have counted toward its size, and are now removed in place. */
+static bool write_raw_batch(struct downsampler *d, const struct run *run, struct raw_sample *v,
+                            size_t count, struct chunk_list *out, struct err *err)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < count; i++)
+        if (!isnan(scalar_of(&v[i])))
+            v[n++] = v[i];
+    if (n == 0)
+        return true;
+
+    if (!check_room(v[0].t, v[n - 1].t, n, d->to_ms, err))
+        return false;
+    return run->histograms ? histograms_from_raw(d, v, n, out, err)
+                           : floats_from_raw(d, v, n, out, err);
+}
+
+static bool downsample_raw(struct downsampler *d, const struct run *run, struct chunk_list *out,
+                           struct err *err)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    bool ok = decode_run(d, run, &arena, err);
+
+    struct raw_sample *v = d->samples.v;
+    const size_t n = ok ? d->samples.n : 0;
+    const size_t size = n > 0 ? n / batches_count(d, v[0].t, v[n - 1].t, n) + 1 : 0;
+    for (size_t first = 0, end; ok && first < n; first = end) {
+        end = size < n - first ? first + size : n;
+        const int64_t last_window = window_end(v[end - 1].t, d->to_ms);
+        while (end < n && v[end].t <= last_window)
+            end++;
+        ok = write_raw_batch(d, run, v + first, end - first, out, err);
+    }
+
+    arena_deinit(&arena);
+    return ok;
+}
+
+/* ---- aggregated input ---- */
+
+static bool is_histogram_encoding(uint8_t encoding)
+{
+    return encoding != CHUNK_NONE && !chunk_encoding_is_float(encoding);
+}
+
+/* Parses a chunk of a downsampled block. The counter determines its sample type. The sum must have
+ * the same type and the other aggregates must be floats, unless they are absent. */
+static bool parse_aggregates(const struct encoded_chunk *c, struct aggr_chunk *parsed,
+                             struct err *err)
+{
+    if (c->encoding != CHUNK_AGGR)
+        return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block",
+                       c->encoding);
+    if (!aggr_chunk_decode(c->bytes, parsed, err))
+        return false;
+
+    const bool histograms = is_histogram_encoding(parsed->parts[AGGR_COUNTER].encoding);
+    for (size_t a = 0; a < AGGREGATES; a++) {
+        const bool expected = histograms && (a == AGGR_SUM || a == AGGR_COUNTER);
+        const uint8_t encoding = parsed->parts[a].encoding;
+        if (encoding != CHUNK_NONE && is_histogram_encoding(encoding) != expected)
+            return err_set(err, ERR_CORRUPT, "an aggregate chunk mixes floats and histograms");
+    }
+    return true;
+}
+
+static bool downsample_aggregates(struct downsampler *d, const struct run *run,
+                                  struct chunk_list *out, struct err *err)
+{
+    size_t points = 0;
+    for (size_t i = 0; i < run->count; i++) {
+        const struct aggr_part *counts = &run->aggregates[i].parts[AGGR_COUNT];
+        points += chunk_samples(counts->encoding, counts->bytes);
+    }
+
+    const size_t batches =
+        batches_count(d, run->chunks[0].mint, run->chunks[run->count - 1].maxt, points);
+    const size_t size = batches < run->count ? run->count / batches : 1;
+    bool ok = true;
+    for (size_t first = 0; ok && first < run->count; first += size) {
+        const struct aggr_chunk *v = run->aggregates + first;
+        const size_t n = size < run->count - first ? size : run->count - first;
+        ok = run->histograms ? histograms_from_aggregates(d, v, n, out, err)
+                             : floats_from_aggregates(d, v, n, out, err);
+    }
+    return ok;
+}
+
+/* ---- series ---- */
+
+static bool holds_histograms(const struct downsampler *d, const struct chunk_list *in, size_t i)
+{
+    return is_histogram_encoding(d->from_ms ? d->parsed[i].parts[AGGR_COUNTER].encoding
+                                            : in->v[i].encoding);
+}
+
+bool downsample_series(void *downsampler, const struct chunk_list *in, struct chunk_list *out,
+                       struct err *err)
+{
+    struct downsampler *d = downsampler;
+    if (d->from_ms) {
+        MEM_RESERVE(d->parsed, d->parsed_capacity, in->n);
+        for (size_t i = 0; i < in->n; i++)
+            if (!parse_aggregates(&in->v[i], &d->parsed[i], err))
+                return false;
+    }
+
+    for (size_t first = 0; first < in->n;) {
+        struct run run = { .chunks = in->v + first,
+                           .aggregates = d->from_ms ? d->parsed + first : NULL,
+                           .histograms = holds_histograms(d, in, first) };
+        for (; first < in->n && holds_histograms(d, in, first) == run.histograms; first++)
+            run.count++;
+
+        if (!(run.aggregates ? downsample_aggregates : downsample_raw)(d, &run, out, err))
+            return false;
+    }
+    return true;
+}
+
+void downsampler_deinit(struct downsampler *d)
+{
+    raw_samples_deinit(&d->samples);
+    columns_deinit(&d->columns);
+    mem_free(d->parsed);
+    mem_free(d->windows.t);
+    for (size_t a = 0; a < AGGREGATES; a++) {
+        mem_free(d->windows.v[a]);
+        mem_free(d->parts[a].bytes);
+    }
+    buf_deinit(&d->encoded);
+}

@@ -1,0 +1,182 @@
+#include "longterm/objstore/objstore_config.h"
+
+#include "base/mem.h"
+#include "longterm/objstore/sending_int.h"
+
+struct top {
+    struct str type, prefix;
+    const struct yaml_node *config;
+};
+static const struct bind top_fields[] = {
+    BIND_STR(struct top, type, "type", "S3, GCS, AZURE or FILESYSTEM."),
+    BIND_TREE(struct top, config, "config", "What the type wants."),
+    BIND_STR(struct top, prefix, "prefix", "Before all names."),
+};
+static const struct bind_type top_bind = BIND_TYPE("client.BucketConfig", struct top, top_fields);
+
+struct folder_config {
+    struct str directory;
+};
+static const struct bind folder_fields[] = { BIND_STR(struct folder_config, directory, "directory",
+                                                      "The folder.") };
+static const struct bind_type folder_bind =
+    BIND_TYPE("filesystem.Config", struct folder_config, folder_fields);
+
+struct objstore {
+    struct arena arena;
+    struct yaml_doc doc;
+    struct buf text;
+    union {
+        struct folder_config folder;
+        struct s3_config s3;
+        struct gcs_config gcs;
+        struct azure_config azure;
+    } config;
+    struct str name, folder;
+    struct bucket *bucket;
+};
+
+static bool is_name(char c)
+{
+    return ascii_is_alnum(c) || c == '_' || c == '-' || c == '.';
+}
+
+bool objstore_expand(struct str text, struct str (*environment)(const char *name), struct buf *out,
+                     struct err *err)
+{
+    for (size_t i = 0; i < text.n; i++) {
+        size_t end = i + 2;
+        char name[256];
+        while (end < text.n && is_name(text.p[end]))
+            end++;
+        if (!str_starts(str_from(text, i), STR("$(")) || end == i + 2 || end == text.n ||
+            text.p[end] != ')' || end - i - 2 >= sizeof name) {
+            buf_byte(out, text.p[i]);
+            continue;
+        }
+        memcpy(name, text.p + i + 2, end - i - 2);
+        name[end - i - 2] = 0;
+        struct str value = environment(name);
+        if (!value.p)
+            return err_set(err, ERR_INVALID, "found reference to unset environment variable \"%s\"",
+                           name);
+        buf_str(out, value);
+        i = end;
+    }
+    return true;
+}
+
+struct surroundings {
+    struct str (*environment)(const char *name);
+    struct fs *fs;
+    struct str user_agent;
+};
+
+static struct bucket *open_folder(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->folder = o->config.folder.directory;
+    if (o->name.n)
+        return bucket_in_folder(s->fs, o->name);
+    err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
+    return NULL;
+}
+
+static struct bucket *open_s3(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->config.s3.bucket;
+    return s3_bucket_new(&o->config.s3, s->fs, s->user_agent, err);
+}
+
+static struct bucket *open_gcs(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->config.gcs.bucket;
+    return gcs_bucket_new(&o->config.gcs,
+                          arena_str(&o->arena, s->environment("STORAGE_EMULATOR_HOST")), s->fs,
+                          s->user_agent, err);
+}
+
+static struct bucket *open_azure(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->config.azure.container;
+    return azure_bucket_new(&o->config.azure, s->fs, s->user_agent, err);
+}
+
+static const struct bucket_type {
+    const char *name;
+    const struct bind_type *bind;
+    struct bucket *(*open)(struct objstore *o, const struct surroundings *s, struct err *err);
+    bool ignores_unknown; /* keys, as upstream does */
+} types[] = {
+    { "S3", &s3_config_bind, open_s3, false },
+    { "GCS", &gcs_config_bind, open_gcs, false },
+    { "AZURE", &azure_config_bind, open_azure, false },
+    { "FILESYSTEM", &folder_bind, open_folder, true },
+};
+
+static bool open_type(struct objstore *o, const struct top *top, const struct surroundings *s,
+                      struct err *err)
+{
+    for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
+        struct binding b = { .arena = &o->arena, .ignores_unknown = t->ignores_unknown };
+        if (str_eq_nocase(top->type, str_c(t->name)))
+            return bind_document(&b, t->bind, top->config, &o->config, err) &&
+                   (o->bucket = t->open(o, s, err)) != NULL;
+    }
+    return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
+}
+
+static bool open_bucket(struct objstore *o, struct str text, const struct surroundings *s,
+                        struct err *err)
+{
+    struct binding b = { .arena = &o->arena };
+    struct top top = { .type = STR_EMPTY, .prefix = STR_EMPTY };
+    if (str_trim(text).n == 0)
+        return err_set(err, ERR_INVALID, "the configuration of the bucket is empty");
+    if (!objstore_expand(text, s->environment, &o->text, err))
+        return false;
+    if (!yaml_parse(&o->doc, buf_view(&o->text), err) ||
+        !bind_document(&b, &top_bind, o->doc.root, &top, err))
+        return err_wrap(err, "parsing config YAML file");
+    bool ok = open_type(o, &top, s, err);
+    struct str prefix = str_trim_set(top.prefix, STR("/"));
+    if (ok && prefix.n)
+        buf_printf(&o->bucket->prefix, "%.*s/", STR_ARG(prefix));
+    return ok;
+}
+
+struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name),
+                               struct fs *fs, struct str user_agent, struct err *err)
+{
+    struct objstore *o = MEM_NEW(struct objstore);
+    arena_init(&o->arena, ARENA_NO_LIMIT);
+    if (open_bucket(o, text, &(struct surroundings){ environment, fs, user_agent }, err))
+        return o;
+    objstore_free(o);
+    return NULL;
+}
+
+struct bucket *objstore_bucket(struct objstore *o)
+{
+    return o->bucket;
+}
+
+struct str objstore_name(const struct objstore *o)
+{
+    return o->name;
+}
+
+struct str objstore_folder(const struct objstore *o)
+{
+    return o->folder;
+}
+
+void objstore_free(struct objstore *o)
+{
+    if (!o)
+        return;
+    bucket_free(o->bucket);
+    yaml_doc_deinit(&o->doc);
+    buf_deinit(&o->text);
+    arena_deinit(&o->arena);
+    mem_free(o);
+}

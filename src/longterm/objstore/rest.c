@@ -1,0 +1,99 @@
+#include "longterm/objstore/rest.h"
+
+#include "base/base64.h"
+#include "base/crypto/hash.h"
+#include "base/json/xml.h"
+#include "base/url/url.h"
+#include "io/auth/auth.h"
+#include "model/config_types.h"
+#include "model/gotime.h"
+
+#define DATE_LAYOUT "Mon, 02 Jan 2006 15:04:05 GMT"
+
+#define TIME(field_, default_, doc_)                                                               \
+    BIND_SCALAR(struct rest_http_config, field_##_ms, #field_, doc_, &duration_scalar,             \
+                .fallback = default_)
+static const struct bind http_fields[] = {
+    TIME(idle_conn_timeout, "90s", "How long an unused connection is kept."),
+    TIME(response_header_timeout, "2m", "How long an answer may take to begin."),
+    BIND_BOOL(struct rest_http_config, insecure_skip_verify, "insecure_skip_verify",
+              "Do not verify the server's certificate."),
+    TIME(tls_handshake_timeout, "10s", "How long a TLS handshake may take."),
+    TIME(expect_continue_timeout, "1s", "Accepted; bodies are sent at once."),
+    BIND_I64(struct rest_http_config, max_idle_conns, "max_idle_conns",
+             "Unused connections that are kept.", .fallback = "100"),
+    BIND_I64(struct rest_http_config, max_idle_conns_per_host, "max_idle_conns_per_host",
+             "The same for a host.", .fallback = "100"),
+    BIND_I64(struct rest_http_config, max_conns_per_host, "max_conns_per_host",
+             "Most connections to a host; 0: any number."),
+    BIND_OBJECT(struct rest_http_config, tls_config, "tls_config", "TLS.", &http_tls_config_bind),
+    BIND_BOOL(struct rest_http_config, disable_compression, "disable_compression",
+              "Accepted; nothing is compressed."),
+};
+const struct bind_type rest_http_bind =
+    BIND_TYPE("exthttp.HTTPConfig", struct rest_http_config, http_fields);
+
+void rest_header(struct rest_request *q, struct str name, struct str value)
+{
+    if (q->headers_count < REST_HEADERS_MAX - SIGV4_HEADERS_MAX)
+        q->headers[q->headers_count++] = (struct http_header){ name, value };
+}
+
+struct str rest_base64(struct arena *a, struct str bytes)
+{
+    struct buf b = { 0 };
+    base64_encode(bytes, BASE64_STD, &b);
+    return arena_str_take(a, &b);
+}
+
+struct str rest_md5(struct arena *a, struct str bytes)
+{
+    uint8_t sum[MD5_BYTES];
+    hash_md5(bytes, sum);
+    return rest_base64(a, str_of((const char *)sum, sizeof sum));
+}
+
+struct str rest_body_md5(struct arena *a, const struct rest_ask *ask)
+{
+    return ask->md5.n ? ask->md5 : rest_md5(a, ask->body);
+}
+
+void rest_parameter(struct buf *query, const char *name, struct str value)
+{
+    buf_printf(query, "%s%s=", query->n ? "&" : "", name);
+    http_uri_encode(query, value, false);
+}
+
+struct str rest_date(struct arena *a, struct wire_time t)
+{
+    struct buf b = { 0 };
+    go_time_format(&b, STR(DATE_LAYOUT), &(struct go_time){ .t = t });
+    return arena_str_take(a, &b);
+}
+
+int64_t rest_date_ms(struct str date)
+{
+    struct go_time t;
+    struct err ignored;
+    return go_time_parse(STR(DATE_LAYOUT), date, &t, &ignored) ? wire_time_to_ms(t.t) : 0;
+}
+
+bool rest_refused(struct arena *a, int status, struct str body, struct err *err)
+{
+    struct err ignored;
+    const struct xml_node *top = body.n ? xml_parse(a, body, &ignored) : NULL;
+    struct str code = xml_text(top, "Code"), message = xml_text(top, "Message");
+    message =
+        str_sub(message, 0,
+                str_find_byte(message, '\n')); /* Azure goes on with the request's id and time */
+    if (status == 404 && !str_eq(code, STR("NoSuchBucket")) &&
+        !str_eq(code, STR("ContainerNotFound")))
+        return err_set(err, ERR_NOT_FOUND, "The specified key does not exist.");
+    bool again = status == 429 || status == 408 || status >= 500 || str_eq(code, STR("SlowDown")) ||
+                 str_eq(code, STR("RequestTimeout"));
+    if (message.n)
+        return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "%.*s: %.*s", STR_ARG(code),
+                       STR_ARG(message));
+    return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "the object store answers %d %.*s",
+                   status, STR_ARG(http_status_text(status)));
+}

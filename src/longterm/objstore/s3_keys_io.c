@@ -1,0 +1,159 @@
+/* The state machine of io/auth/aws.h, driven by calls that wait. */
+#include "longterm/objstore/sending_int.h"
+
+#include "base/lock.h"
+#include "base/mem.h"
+#include "io/auth/aws.h"
+#include "io/http_client/http_blocking.h"
+#include "io/os/clock_io.h"
+#include "io/os/env.h"
+
+#define FILE_BYTES_MAX ((size_t)1 << 20)
+#define FRESH_MS       60000 /* files and the environment may change */
+#define TIMEOUT_MS     10000
+#define KEPT_MAX       8
+
+struct kept {
+    struct buf key, value;
+};
+struct s3_keys {
+    const struct s3_config *config;
+    const struct http_client_config *http;
+    struct http_blocking *blocking;
+    struct fs *fs;
+    struct sigv4_config sigv4;
+    struct lock lock; /* guards what follows, also while they are looked for. Rank: 0 */
+    struct arena memory;
+    struct sigv4_credentials found;
+    mono_ms until;
+    struct kept kept[KEPT_MAX];
+};
+
+/* ---- the machine ---- */
+
+static struct str environment(void *arg, const char *name)
+{
+    const struct s3_keys *k = arg;
+    bool sts = strcmp(name, "AWS_ENDPOINT_URL_STS") == 0 && k->config->sts_endpoint.n;
+    return sts ? k->config->sts_endpoint : env_get(name);
+}
+
+static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
+{
+    struct s3_keys *k = arg;
+    struct buf b = { 0 };
+    bool ok = fs_read_file(k->fs, path, FILE_BYTES_MAX, &b, err);
+    *text = str_trim(arena_str_take(&k->memory, &b));
+    return ok;
+}
+
+static struct kept *place_of(struct s3_keys *k, struct str key)
+{
+    size_t i = 0;
+    while (i + 1 < KEPT_MAX && k->kept[i].key.n && !str_eq(buf_view(&k->kept[i].key), key))
+        i++;
+    return &k->kept[i];
+}
+
+static struct str recall(void *arg, struct str key)
+{
+    struct s3_keys *k = arg;
+    const struct kept *p = place_of(k, key);
+    return str_eq(buf_view(&p->key), key) ? arena_str(&k->memory, buf_view(&p->value)) : STR_EMPTY;
+}
+
+static void remember(void *arg, struct str key, struct str value)
+{
+    struct kept *p = place_of(arg, key);
+    buf_reset(&p->key);
+    buf_str(&p->key, key);
+    buf_reset(&p->value);
+    buf_str(&p->value, value);
+}
+
+/* ---- asking ---- */
+
+static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop,
+                struct aws_answer *answer)
+{
+    struct buf body = { 0 };
+    struct http_ending end;
+    struct http_call call = { .method = q->method,
+                              .url = q->url,
+                              .headers = q->headers,
+                              .headers_count = q->headers_count,
+                              .body = q->body,
+                              .config = q->http,
+                              .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
+                              .body_into = &body };
+    bool ended = http_blocking_ask(k->blocking, &call, stop, &end);
+    *answer =
+        (struct aws_answer){ end.arrived, end.status, arena_str_take(&k->memory, &body), end.err };
+    return ended;
+}
+
+static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
+{
+    arena_reset(&k->memory);
+    const struct aws_world w = { &k->memory, clock_wall(), k,       environment,
+                                 read_file,  recall,       remember };
+    struct aws_credentials c = { .config = &k->sigv4, .http = k->http };
+    struct aws_request q;
+    c.region = aws_region(&w, k->config->region);
+    c.region =
+        c.region.n ? c.region : STR("us-east-1"); /* a bucket needs none, the name of STS does */
+    enum aws_step step = aws_credentials_start(&c, &w, &q, err);
+    while (step == AWS_ASK) {
+        struct aws_answer answer;
+        if (!ask(k, &q, stop, &answer))
+            return err_set(err, ERR_CANCELLED, "stopped");
+        step = aws_credentials_answer(&c, &w, &answer, &q, err);
+        if (step == AWS_REFUSED)
+            return err_wrap(err, "could not get credentials");
+    }
+    k->found = c.value;
+    return step == AWS_DONE;
+}
+
+bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
+                 struct sigv4_credentials *out, struct err *err)
+{
+    lock_take(&k->lock);
+    bool ok = mono_before(clock_mono(), k->until) || find(k, stop, err);
+    if (ok) {
+        if (!mono_before(clock_mono(), k->until))
+            k->until = mono_add(clock_mono(), FRESH_MS);
+        *out = (struct sigv4_credentials){ arena_str(a, k->found.access_key),
+                                           arena_str(a, k->found.secret_key),
+                                           arena_str(a, k->found.session_token) };
+    }
+    lock_give(&k->lock);
+    return ok;
+}
+
+struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_config *http,
+                            struct http_blocking *blocking, struct fs *fs)
+{
+    struct s3_keys *k = MEM_NEW(struct s3_keys);
+    k->config = c;
+    k->http = http;
+    k->blocking = blocking;
+    k->fs = fs;
+    k->sigv4.region = c->region;
+    lock_init(&k->lock);
+    arena_init(&k->memory, ARENA_NO_LIMIT);
+    return k;
+}
+
+void s3_keys_free(struct s3_keys *k)
+{
+    if (!k)
+        return;
+    for (size_t i = 0; i < KEPT_MAX; i++) {
+        buf_deinit(&k->kept[i].key);
+        buf_deinit(&k->kept[i].value);
+    }
+    arena_deinit(&k->memory);
+    lock_deinit(&k->lock);
+    mem_free(k);
+}

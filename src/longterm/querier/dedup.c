@@ -1,0 +1,161 @@
+/* Reads a series with penalty deduplication, and maps PromQL functions to aggregates.
+ *
+ * Stores remove the replica labels, so the replica of a chunk is unknown. The chunks are instead
+ * distributed over lanes in which they do not overlap: each goes to the first lane whose last chunk
+ * ends before it begins. tsdb/block/penalty.c then merges the lanes. */
+#include "longterm/querier/dedup.h"
+
+#include "base/mem.h"
+#include "longterm/querier/lane_int.h"
+#include "tsdb/block/penalty.h"
+
+/* A name that ends with an underscore stands for all functions with that prefix. Any other function
+ * reads averages and needs one point. */
+static const struct function_needs {
+    const char *name;
+    enum view_wish wish;
+    bool two_points;
+} functions[] = {
+    { "count", WISH_COUNT, false },
+    { "count_", WISH_COUNT, false },
+    { "delta", WISH_AVERAGE, true },
+    { "deriv", WISH_AVERAGE, true },
+    { "double_exponential_smoothing", WISH_AVERAGE, true },
+    { "holt_winters", WISH_AVERAGE, true },
+    { "idelta", WISH_AVERAGE, true },
+    { "increase", WISH_COUNTER, true },
+    { "irate", WISH_COUNTER, true },
+    { "max", WISH_MAX, false },
+    { "max_", WISH_MAX, false },
+    { "min", WISH_MIN, false },
+    { "min_", WISH_MIN, false },
+    { "predict_linear", WISH_AVERAGE, true },
+    { "rate", WISH_COUNTER, true },
+    { "resets", WISH_COUNTER, false },
+    { "sum_", WISH_SUM, false },
+    { "xincrease", WISH_COUNTER, false },
+    { "xrate", WISH_COUNTER, false },
+};
+
+static struct function_needs needs_of(struct str function)
+{
+    for (size_t i = 0; i < ARRAY_LEN(functions); i++) {
+        const struct str name = str_c(functions[i].name);
+        if (name.p[name.n - 1] == '_' ? str_starts(function, name) : str_eq(function, name))
+            return functions[i];
+    }
+    return (struct function_needs){ .wish = WISH_AVERAGE };
+}
+
+enum view_wish view_wish_of(struct str function)
+{
+    return needs_of(function).wish;
+}
+
+int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms)
+{
+    const bool limited = range_ms > 0 && range_ms / 2 < max_ms && needs_of(function).two_points;
+    return limited ? range_ms / 2 : max_ms;
+}
+
+static struct view_lane_reader reader_of(const struct view_series *s)
+{
+    return (struct view_lane_reader){
+        .wish = s->wish, .remove_resets = s->wish == WISH_COUNTER, .mint = s->mint, .maxt = s->maxt
+    };
+}
+
+static bool has_overlaps(const struct view_series *s)
+{
+    for (size_t i = 1; i < s->n; i++)
+        if (s->v[i].mint <= s->v[i - 1].maxt)
+            return true;
+    return false;
+}
+
+static bool read_one_lane(const struct view_series *s, int64_t mint, int64_t maxt,
+                          struct columns *out, struct err *err)
+{
+    struct view_lane_reader reader = reader_of(s);
+    const size_t n = out->n, hn = out->hn;
+    for (size_t i = 0; i < s->n; i++)
+        if (!view_lane_reader_append(&reader, &s->v[i], out, err))
+            return false;
+
+    view_lane_trim(out, n, hn, mint, maxt);
+    return true;
+}
+
+struct lane_set {
+    struct open_lane {
+        struct view_lane lane;
+        struct view_lane_reader reader;
+        int64_t chunks_maxt;
+    } *v;
+    size_t count, capacity;
+};
+
+static bool fill_lanes(const struct view_series *s, struct lane_set *set, struct err *err)
+{
+    for (const struct store_chunk *chunk = s->v; chunk < s->v + s->n; chunk++) {
+        size_t i = 0;
+        while (i < set->count && set->v[i].chunks_maxt >= chunk->mint)
+            i++;
+        if (i == set->count) {
+            MEM_RESERVE(set->v, set->capacity, set->count + 1);
+            set->v[set->count++] = (struct open_lane){ .reader = reader_of(s) };
+        }
+
+        set->v[i].chunks_maxt = chunk->maxt;
+        if (!view_lane_reader_append(&set->v[i].reader, chunk, &set->v[i].lane.samples, err))
+            return false;
+    }
+    return true;
+}
+
+static void merge_lanes(const struct view_series *s, struct lane_set *set, int64_t mint,
+                        int64_t maxt, struct columns *out)
+{
+    struct penalty_lane *inputs = mem_alloc_array(set->count, sizeof *inputs);
+    size_t count = set->count;
+    for (size_t i = 0; i < count; i++) {
+        struct columns *samples = &set->v[i].lane.samples;
+        view_lane_index(&set->v[i].lane);
+        columns_reserve(samples, samples->n == 0); /* An empty counter needs an array too. */
+        inputs[i] = (struct penalty_lane){ .times = samples->t,
+                                           .stride_bytes = sizeof *samples->t,
+                                           .count = samples->n,
+                                           .counter = s->is_counter ? samples->v : NULL };
+    }
+
+    for (const struct penalty_lane *p = penalty_first(inputs, count); p;
+         p = penalty_next(inputs, count)) {
+        const struct view_lane *lane = &set->v[p - inputs].lane;
+        const int64_t t = lane->samples.t[p->at];
+        if (t > maxt)
+            break;
+
+        /* Adding even zero would change the bits of a staleness marker. */
+        const double value = lane->samples.v[p->at];
+        if (t >= mint)
+            view_lane_emit(lane, p->at, p->offset > 0 ? value + p->offset : value, out);
+    }
+    mem_free(inputs);
+}
+
+bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt, struct columns *out,
+                      struct err *err)
+{
+    if (!s->dedup || !has_overlaps(s))
+        return read_one_lane(s, mint, maxt, out, err);
+
+    struct lane_set set = { 0 };
+    const bool ok = fill_lanes(s, &set, err);
+    if (ok)
+        merge_lanes(s, &set, mint, maxt, out);
+
+    for (size_t i = 0; i < set.count; i++)
+        view_lane_deinit(&set.v[i].lane);
+    mem_free(set.v);
+    return ok;
+}

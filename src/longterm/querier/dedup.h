@@ -1,0 +1,47 @@
+/* Reads one series from the chunks that stores returned for it, which may come from several
+ * replicas and have several resolutions.
+ *
+ * There are two ways to deduplicate replicas. view_series_read() uses penalty deduplication and
+ * gives the same results as Thanos. view_replicas_read() implements --deduplication.func=interval,
+ * which also fills a gap of a single sample and keeps the resets of raw counters.
+ *
+ * The functions keep no state and may be called on any thread. Times are in milliseconds. */
+#ifndef TOCSIN_LONGTERM_QUERIER_DEDUP_H
+#define TOCSIN_LONGTERM_QUERIER_DEDUP_H
+
+#include "longterm/storeapi/messages.h"
+
+/* The aggregate that is read from downsampled chunks. A raw chunk always yields its samples. */
+enum view_wish { WISH_AVERAGE, WISH_COUNT, WISH_SUM, WISH_MIN, WISH_MAX, WISH_COUNTER };
+
+/* Returns the aggregate for a selector whose innermost PromQL function or aggregation is given. */
+enum view_wish view_wish_of(struct str function);
+
+/* Returns the value of store_request.aggregates that fetches the aggregate. */
+unsigned view_aggregates(enum view_wish w);
+
+/* Returns the coarsest resolution for a selector, at most max_ms. A function that compares samples
+ * needs two points within range_ms, which is 0 for an instant selector. */
+int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms);
+
+struct view_series {
+    const struct store_chunk *v; /* borrowed; sorted by start time, without duplicates */
+    size_t n;
+    enum view_wish wish;
+    int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
+    bool dedup;         /* If false, a sample is kept if it is later than all samples before it. */
+    bool is_counter;    /* Values are adjusted where the output changes to another replica. */
+};
+
+/* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `s`.
+ *
+ * Fails with ERR_CORRUPT or ERR_INVALID if a chunk cannot be decoded. `out` may then have grown. */
+MUST_CHECK bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt,
+                                 struct columns *out, struct err *err);
+
+/* Does the same for n > 0 replicas with one series each, by interval. The series may differ only
+ * in their chunks, and `dedup` is ignored. */
+MUST_CHECK bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint,
+                                   int64_t maxt, struct columns *out, struct err *err);
+
+#endif

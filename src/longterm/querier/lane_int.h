@@ -1,0 +1,54 @@
+/* A lane is a sequence of chunks that is read as the samples of one replica. This file decodes such
+ * chunks for both kinds of deduplication. A lane is used by one thread. */
+#ifndef TOCSIN_LONGTERM_QUERIER_LANE_INT_H
+#define TOCSIN_LONGTERM_QUERIER_LANE_INT_H
+
+#include "longterm/querier/dedup.h"
+
+/* The state that carries over from one chunk of a lane to the next. Set the first four members and
+ * zero the rest. */
+struct view_lane_reader {
+    enum view_wish wish;
+    bool remove_resets; /* Floats are turned into a counter without resets. */
+    int64_t mint, maxt; /* Samples outside are dropped. */
+
+    bool exhausted; /* A sample at maxt has been read. Otherwise, mint moves past each sample. */
+    struct counter_replay replay;
+};
+
+/* Appends the samples of the lane's next chunk that are later than all samples before them. Fails
+ * with ERR_CORRUPT or ERR_INVALID if the chunk cannot be decoded. */
+MUST_CHECK bool view_lane_reader_append(struct view_lane_reader *r, const struct store_chunk *chunk,
+                                        struct columns *out, struct err *err);
+
+/* Among the floats from the index `n` on and the histograms from `hn` on, removes those outside
+ * [mint, maxt]. Both must be in ascending order. */
+void view_lane_trim(struct columns *c, size_t n, size_t hn, int64_t mint, int64_t maxt);
+
+/* The decoded samples of a lane. It is filled through `samples`, and then indexed. */
+struct view_lane {
+    struct columns samples;
+    const struct float_histogram *
+        *histograms; /* by index, NULL for a float; NULL if all are floats */
+};
+
+/* Merges the histograms into samples.t and samples.v, so that one index addresses all samples. A
+ * histogram has the value NaN there, or the staleness marker if it is one. */
+void view_lane_index(struct view_lane *lane);
+
+/* Appends a copy of the histogram at an index to `out`. */
+void view_lane_copy_histogram(const struct view_lane *lane, size_t index, struct columns *out);
+
+/* Appends the sample at an index to `out`. If it is a float, it gets the given value. */
+static inline void view_lane_emit(const struct view_lane *lane, size_t index, double value,
+                                  struct columns *out)
+{
+    if (lane->histograms && lane->histograms[index])
+        view_lane_copy_histogram(lane, index, out);
+    else
+        columns_push(out, lane->samples.t[index], value);
+}
+
+void view_lane_deinit(struct view_lane *lane);
+
+#endif

@@ -1,0 +1,582 @@
+#include "longterm/querier/querier_io.h"
+
+#include "base/mem.h"
+#include "base/wire/pb.h"
+#include "longterm/querier/dedup.h"
+#include "longterm/querier/exemplars_int.h"
+#include "longterm/querier/metadata_apis_io.h"
+
+#include <stdlib.h>
+
+#define YEAR_10000_MS INT64_C(253402300800000) /* times up to it survive being written as seconds */
+
+struct request_storage {
+    struct storage base;
+    const struct view *view;
+    struct view_options o;
+};
+
+/* One question to those who may know. What they sent lives until the querier is closed, because series are slices of it. */
+struct asking {
+    struct asking *next;
+    struct grpc_ask *v;
+    const struct endpoint **of; /* of each */
+    size_t n;
+};
+
+struct view_querier {
+    struct querier base;
+    const struct request_storage *from;
+    struct endpoints_view *endpoints;
+    struct asking *askings;
+    struct str *warnings;
+    size_t warnings_count, warnings_capacity;
+};
+
+struct part { /* a series as one store sent it */
+    struct labels labels;
+    fingerprint
+        replica; /* of its labels as they came; 0 where the store has left those of replicas out */
+    struct str message;
+};
+struct joined_series { /* of one label set, from any number of stores */
+    struct series base;
+    struct view_querier *q;
+    const struct part *parts;
+    size_t parts_count;
+    enum view_wish wish;
+    bool is_counter;
+};
+struct joined_set {
+    struct series_set base;
+    struct joined_series *v;
+    size_t n, at;
+};
+
+static struct view_querier *querier_of(const struct querier *q)
+{
+    return (struct view_querier *)(void *)((char *)(uintptr_t)q -
+                                           offsetof(struct view_querier, base));
+}
+
+/* ---- warnings ---- */
+
+static void warn(struct view_querier *q, struct str text)
+{
+    if (str_among(q->warnings, q->warnings_count, text))
+        return;
+    MEM_RESERVE(q->warnings, q->warnings_capacity, q->warnings_count + 1);
+    q->warnings[q->warnings_count++] = arena_str(q->base.arena, text);
+}
+
+static struct strs view_warnings(const struct querier *base)
+{
+    const struct view_querier *q = querier_of(base);
+    return (struct strs){ q->warnings, q->warnings_count };
+}
+
+/* ---- whom to ask ---- */
+
+/* Whether series with these external labels could match: a label that they have not may be the series' own. */
+static bool labels_may_match(struct labels external, const struct matchers *ms)
+{
+    for (size_t i = 0; ms && i < ms->n; i++)
+        if (labels_has(external, ms->v[i].name) &&
+            !matcher_matches_value(&ms->v[i], labels_get(external, ms->v[i].name)))
+            return false;
+    return true;
+}
+
+static bool is_chosen(const struct view_options *o, struct str address)
+{
+    const struct label l = { STR("__address__"), address };
+    for (size_t i = 0; i < o->store_match_count; i++)
+        if (matchers_match(&o->store_match[i], (struct labels){ &l, 1 }))
+            return true;
+    return o->store_match_count == 0;
+}
+
+static bool is_asked(const struct view_querier *q, const struct endpoint *e,
+                     const struct matchers *ms, int64_t mint, int64_t maxt)
+{
+    const struct matchers *external = q->from->o.external;
+    bool may = e->info.spans_count == 0;
+    if (!is_chosen(&q->from->o, e->address))
+        return false;
+    if (!e->known)
+        return e->strict || e->awaited;
+    for (size_t i = 0; !may && i < e->info.spans_count; i++)
+        may = external ? matchers_match(external, e->info.spans[i].labels)
+                       : labels_may_match(e->info.spans[i].labels, ms);
+    return may && e->info.has_store && mint <= e->info.maxt && maxt >= e->info.mint;
+}
+
+/* ---- asking ---- */
+
+/* A warning, or, where nothing may be missing, an error and false. */
+static bool tell_failure(struct view_querier *q, struct str address, struct str why,
+                         struct err *err)
+{
+    struct str text =
+        arena_printf(q->base.arena, "receive from %.*s: %.*s", STR_ARG(address), STR_ARG(why));
+    if (!q->from->o.partial)
+        return err_set(err, ERR_INVALID, "%.*s", STR_ARG(text));
+    warn(q, text);
+    return true;
+}
+
+/* The answers are q->askings. */
+static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r,
+                struct err *err)
+{
+    struct asking *out = ARENA_NEW(q->base.arena, struct asking);
+    struct buf message = { 0 };
+    const struct endpoints_view *all = q->endpoints;
+    store_request_write(&message, kind, r);
+    struct str text = arena_str_take(q->base.arena, &message);
+    *out = (struct asking){ q->askings, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
+                            arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
+    q->askings = out;
+    if (all->n == 0 && !q->from->o.partial)
+        return err_set(err, ERR_INVALID,
+                       "no StoreAPIs are known, and partial results are not wanted");
+    for (size_t i = 0; i < all->n; i++) {
+        if (!is_asked(q, &all->v[i], &r->matchers, r->mint, r->maxt))
+            continue;
+        if (!all->v[i].strict && all->v[i].error.n) {
+            if (!tell_failure(q, all->v[i].address, all->v[i].error, err))
+                return false;
+            continue;
+        }
+        out->of[out->n] = &all->v[i];
+        out->v[out->n++] = (struct grpc_ask){ .target = all->v[i].address,
+                                              .tls = q->from->view->tls,
+                                              .message = text,
+                                              .method = store_question_methods[kind],
+                                              .timeout_ms = q->from->view->timeout_ms,
+                                              .silence_ms = q->from->view->silence_ms };
+    }
+    return grpc_ask_all(q->from->view->client, out->v, out->n, NULL);
+}
+
+/* False: it failed, and that is an error. */
+static bool take_answer(struct view_querier *q, const struct grpc_ask *ask, struct str *rest,
+                        struct err *err)
+{
+    *rest = buf_view(&ask->messages);
+    return ask->ok || tell_failure(q, ask->target, str_c(ask->err.text), err);
+}
+
+/* ---- a series ---- */
+
+static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *out, struct err *err)
+{
+    bool failed = false;
+    for (size_t i = 0; i < n; i++) {
+        struct str rest = parts[i].message;
+        struct store_chunk c;
+        while (store_chunk_next(&rest, &c, &failed))
+            store_chunks_add(out, &c);
+    }
+    store_chunks_order(out);
+    return !failed || err_set(err, ERR_INVALID, "a store sent a damaged chunk");
+}
+
+/* `how` is what all replicas have in common. */
+static bool read_by_interval(const struct joined_series *s, struct view_series how, int64_t mint,
+                             int64_t maxt, struct columns *out, struct err *err)
+{
+    struct view_series *replicas = mem_alloc_array(s->parts_count, sizeof *replicas);
+    struct store_chunks *chunks = mem_alloc_array(s->parts_count, sizeof *chunks);
+    size_t n = 0;
+    bool ok = true;
+    for (size_t i = 0, same; ok && i < s->parts_count; i += same) {
+        for (same = 1;
+             i + same < s->parts_count && s->parts[i + same].replica == s->parts[i].replica;)
+            same++;
+        ok = chunks_of(s->parts + i, same, &chunks[n], err);
+        how.v = chunks[n].v;
+        how.n = chunks[n].n;
+        replicas[n++] = how;
+    }
+    ok = ok && view_replicas_read(replicas, n, mint, maxt, out, err);
+    while (n)
+        mem_free(chunks[--n].v);
+    mem_free(chunks);
+    mem_free(replicas);
+    return ok;
+}
+
+static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
+{
+    const struct joined_series *s = container_of(base, struct joined_series, base);
+    struct view_series v = { .wish = s->wish,
+                             .mint = s->q->base.mint,
+                             .maxt = s->q->base.maxt,
+                             .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n,
+                             .is_counter = s->is_counter };
+    if (s->q->from->view->by_interval)
+        return read_by_interval(s, v, mint, maxt, out, err);
+    struct store_chunks chunks = { 0 };
+    bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
+    v.v = chunks.v;
+    v.n = chunks.n;
+    ok = ok && view_series_read(&v, mint, maxt, out, err);
+    mem_free(chunks.v);
+    return ok;
+}
+
+/* As they came; what is no raw chunk in the form of downsampled blocks. */
+static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
+{
+    const struct joined_series *s = container_of(base, struct joined_series, base);
+    struct store_chunks chunks = { 0 };
+    struct buf aggr = { 0 };
+    bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
+    const struct store_chunk *v = chunks.v;
+    for (size_t i = 0; ok && i < chunks.n; i++) {
+        const struct aggr_part *raw = &v[i].parts[STORE_RAW];
+        struct encoded_chunk e = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
+        if (v[i].maxt < mint || v[i].mint > maxt)
+            continue;
+        if (raw->encoding == CHUNK_NONE) {
+            struct aggr_chunk parts;
+            memcpy(parts.parts, &v[i].parts[1], sizeof parts.parts);
+            buf_reset(&aggr);
+            aggr_chunk_encode(&parts, &aggr);
+            e.encoding = CHUNK_AGGR;
+            e.bytes = buf_view(&aggr);
+        }
+        ok = visit(arg, &e, err);
+    }
+    buf_deinit(&aggr);
+    mem_free(chunks.v);
+    return ok;
+}
+
+static const struct series_ops joined_ops = { .read = joined_read, .chunks = joined_chunks };
+
+/* ---- selecting ---- */
+
+struct gathering {
+    struct view_querier *q;
+    const struct endpoint *of;
+    struct part *v;
+    size_t n, capacity;
+};
+
+/* Where stores cannot leave replicas' labels out, or were not asked to. */
+static struct labels without(struct arena *a, struct labels ls, const struct str_list *gone)
+{
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(gone, ls.v[i].name))
+            v[n++] = ls.v[i];
+    return (struct labels){ v, n };
+}
+
+static bool add_series(void *arg, const struct store_series *s, struct err *err)
+{
+    struct gathering *g = arg;
+    const struct view_options *o = &g->q->from->o;
+    if (g->q->base.arena->used_bytes >
+        g->q->base.arena->limit_bytes - (g->q->base.arena->limit_bytes >> 4))
+        return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
+    MEM_RESERVE(g->v, g->capacity, g->n + 1);
+    g->v[g->n] = (struct part){ s->labels, 0, s->message };
+    if (o->dedup && (!g->of->info.strips_replicas || g->q->from->view->by_interval))
+        g->v[g->n] = (struct part){ without(g->q->base.arena, s->labels, &o->replica_labels),
+                                    labels_fingerprint(s->labels), s->message };
+    g->n += o->shard.n == 0 ||
+            store_request_wants(&(struct store_request){ .shard_of = o->shard }, g->v[g->n].labels);
+    return true;
+}
+
+static void add_warning(void *arg, struct str text)
+{
+    warn(((struct gathering *)arg)->q, text);
+}
+
+static bool gather(struct view_querier *q, const struct asking *a, struct gathering *g,
+                   struct err *err)
+{
+    const struct store_frame_calls calls = { .series = add_series,
+                                             .warning = add_warning,
+                                             .arg = g };
+    bool ok = true;
+    for (size_t i = 0; ok && i < a->n; i++) {
+        struct str rest, frame;
+        g->of = a->of[i];
+        ok = take_answer(q, &a->v[i], &rest, err);
+        while (ok && grpc_next(&rest, &frame))
+            ok = store_frame_read(q->base.arena, frame, &calls, err);
+    }
+    return ok;
+}
+
+static int by_labels(const void *x, const void *y)
+{
+    const struct part *a = x, *b = y;
+    const int order = labels_cmp_prometheus(a->labels, b->labels);
+    return order ? order : a->replica < b->replica ? -1 : a->replica > b->replica;
+}
+
+static bool set_next(struct series_set *base, struct series **s, struct err *err)
+{
+    struct joined_set *set = container_of(base, struct joined_set, base);
+    (void)err;
+    *s = set->at < set->n ? &set->v[set->at++].base : NULL;
+    return true;
+}
+static const struct series_set_ops set_ops = { .next = set_next };
+
+static struct series_set *join(struct view_querier *q, struct gathering *g, struct str function)
+{
+    struct joined_set *set = ARENA_NEW(q->base.arena, struct joined_set);
+    struct part *v = arena_alloc_array(q->base.arena, g->n, sizeof *v);
+    *set = (struct joined_set){ .base = { .ops = &set_ops },
+                                .v = arena_alloc_array(q->base.arena, g->n, sizeof *set->v) };
+    if (g->n) {
+        qsort(g->v, g->n, sizeof *g->v, by_labels);
+        memcpy(v, g->v, g->n * sizeof *v);
+    }
+    for (size_t i = 0, same; i < g->n; i += same) {
+        for (same = 1; i + same < g->n && labels_eq(v[i].labels, v[i + same].labels);)
+            same++;
+        set->v[set->n++] =
+            (struct joined_series){ .base = { &joined_ops, v[i].labels },
+                                    .q = q,
+                                    .parts = &v[i],
+                                    .parts_count = same,
+                                    .wish = view_wish_of(function),
+                                    .is_counter = view_wish_of(function) == WISH_COUNTER &&
+                                                  !str_starts(function, STR("x")) };
+    }
+    return &set->base;
+}
+
+static struct store_request request_of(const struct view_querier *q, const struct matchers *ms)
+{
+    const struct view_options *o = &q->from->o;
+    struct store_request r = { .mint = q->base.mint, .maxt = q->base.maxt, .abort = !o->partial };
+    if (ms)
+        r.matchers = *ms;
+    if (o->tenant.name.n) { /* every question for series, names, values or exemplars passes here */
+        struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + 1, sizeof *v);
+        for (size_t i = 0; i < r.matchers.n; i++)
+            v[i] = r.matchers.v[i];
+        v[r.matchers.n] =
+            (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
+        r.matchers = (struct matchers){ v, r.matchers.n + 1 };
+    }
+    if (o->dedup)
+        r.without =
+            (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
+    return r;
+}
+
+static bool view_select(struct querier *base, const struct matchers *ms,
+                        const struct select_hints *hints, struct series_set **out, struct err *err)
+{
+    struct view_querier *q = querier_of(base);
+    const struct view_options *o = &q->from->o;
+    struct store_request r = request_of(q, ms);
+    struct gathering g = { .q = q };
+    if (hints)
+        r.hints = *hints;
+    if (o->only_samples)
+        r.hints.function = STR_EMPTY;
+    if (r.hints.mint || r.hints.maxt) {
+        r.mint = r.hints.mint > r.mint ? r.hints.mint : r.mint;
+        r.maxt = r.hints.maxt < r.maxt ? r.hints.maxt : r.maxt;
+    }
+    r.limit = r.hints.limit;
+    r.skip_chunks = str_eq(r.hints.function, STR("series"));
+    if (q->from->view->by_interval && !r.skip_chunks)
+        r.without = (struct strs){ 0 };
+    r.aggregates = o->aggregates ? o->aggregates : view_aggregates(view_wish_of(r.hints.function));
+    r.resolution_ms = r.skip_chunks
+                          ? INT64_MAX
+                          : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
+    bool ok = ask(q, STORE_ASKS_SERIES, &r, err) && gather(q, q->askings, &g, err);
+    if (ok)
+        *out = join(q, &g, r.hints.function);
+    mem_free(g.v);
+    return ok;
+}
+
+/* ---- names and values ---- */
+
+static bool texts(struct view_querier *q, enum store_question kind, struct store_request *r,
+                  struct strs *out, struct err *err)
+{
+    if (!q->from->o.aggregates &&
+        !q->from->o.external) /* people are shown the labels of replicas, too */
+        r->without = (struct strs){ 0 };
+    size_t count = 0;
+    if (!ask(q, kind, r, err))
+        return false;
+    const struct asking a = *q->askings;
+    struct strs *parts = arena_alloc_array(q->base.arena, a.n, sizeof *parts);
+    for (size_t i = 0; i < a.n; i++) {
+        struct str rest, message;
+        struct strs warnings = { 0 };
+        if (!take_answer(q, &a.v[i], &rest, err) ||
+            (grpc_next(&rest, &message) &&
+             !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
+            return false;
+        for (size_t k = 0; k < warnings.n; k++)
+            warn(q, warnings.v[k]);
+        count += parts[i].n;
+    }
+    *out = (struct strs){ arena_alloc_array(q->base.arena, count, sizeof *out->v), 0 };
+    for (size_t i = 0; i < a.n; i++)
+        for (size_t k = 0; k < parts[i].n; k++)
+            out->v[out->n++] = parts[i].v[k];
+    out->n = str_sort_unique(out->v, out->n, r->limit);
+    return true;
+}
+
+static bool view_values(struct querier *base, struct str name, const struct matchers *ms,
+                        size_t limit, struct strs *out, struct err *err)
+{
+    struct view_querier *q = querier_of(base);
+    struct store_request r = request_of(q, ms);
+    r.label = name;
+    r.limit = limit;
+    return texts(q, STORE_ASKS_VALUES, &r, out, err);
+}
+
+static bool view_names(struct querier *base, const struct matchers *ms, size_t limit,
+                       struct strs *out, struct err *err)
+{
+    struct view_querier *q = querier_of(base);
+    struct store_request r = request_of(q, ms);
+    r.limit = limit;
+    return texts(q, STORE_ASKS_NAMES, &r, out, err);
+}
+
+/* ---- exemplars ---- */
+
+static bool is_external(const struct endpoints_view *all, struct str name)
+{
+    for (size_t i = 0; i < all->n; i++)
+        for (size_t k = 0; k < all->v[i].info.spans_count; k++)
+            if (labels_has(all->v[i].info.spans[k].labels, name))
+                return true;
+    return false;
+}
+
+/* The selector goes on to a Prometheus, whose series have no external labels: those are matched in its answer. */
+static void write_exemplars_request(struct buf *out, const struct view_querier *q,
+                                    const struct matchers *ms)
+{
+    const size_t query = pb_begin(out, 1);
+    buf_c(out, "{__name__!=\"\"");
+    for (size_t i = 0; i < ms->n; i++) {
+        if (is_external(q->endpoints, ms->v[i].name))
+            continue;
+        buf_byte(out, ',');
+        matcher_write(out, &ms->v[i]);
+    }
+    buf_byte(out, '}');
+    pb_end(out, query);
+    pb_write_i64(out, 2, q->base.mint > 0 ? q->base.mint : 0);
+    pb_write_i64(out, 3, q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS);
+}
+
+static bool view_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count,
+                           struct exemplar_series **out, size_t *n, struct err *err)
+{
+    struct view_querier *q = querier_of(base);
+    struct view_exemplars all = { .arena = base->arena,
+                                  .replica_labels = q->from->o.dedup ? q->from->o.replica_labels
+                                                                     : (struct str_list){ 0 } };
+    for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
+        const struct matchers ms = request_of(q, &sets[i]).matchers;
+        struct buf request = { 0 };
+        struct view_topic t;
+        write_exemplars_request(&request, q, &ms);
+        view_topic_ask(q->from->view, base->arena, TOPIC_EXEMPLARS, buf_view(&request), &t);
+        for (size_t k = 0; k < t.n; k++)
+            view_exemplars_add(&all, t.v[k], &ms);
+        for (size_t k = 0; k < t.warnings.n; k++)
+            warn(q, t.warnings.v[k]);
+        view_topic_end(&t);
+        buf_deinit(&request);
+    }
+    view_exemplars_finish(&all, out, n);
+    return q->from->o.partial || q->warnings_count == 0 ||
+           err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
+}
+
+/* ---- the storage ---- */
+
+static void view_close(struct querier *base)
+{
+    struct view_querier *q = querier_of(base);
+    for (struct asking *a = q->askings; a; a = a->next)
+        for (size_t i = 0; i < a->n; i++)
+            buf_deinit(&a->v[i].messages);
+    mem_free(q->warnings);
+    endpoints_release(q->endpoints);
+}
+
+static const struct querier_ops querier_ops = {
+    .select = view_select,
+    .label_values = view_values,
+    .label_names = view_names,
+    .exemplars = view_exemplars,
+    .close = view_close,
+    .warnings = view_warnings,
+};
+
+static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64_t maxt,
+                      struct querier **out, struct err *err)
+{
+    const struct request_storage *s = container_of(base, struct request_storage, base);
+    struct view_querier *q = ARENA_NEW(a, struct view_querier);
+    (void)err;
+    *q = (struct view_querier){
+        .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
+        .from = s,
+        .endpoints = endpoints_take(s->view->endpoints)
+    };
+    *out = &q->base;
+    return true;
+}
+
+static bool no_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                        struct err *err)
+{
+    (void)st;
+    (void)o;
+    (void)a;
+    return err_set(err, ERR_UNAVAILABLE, "other stores cannot be written to");
+}
+
+static bool view_start_time(struct storage *base, int64_t *t)
+{
+    const struct request_storage *s = container_of(base, struct request_storage, base);
+    struct endpoints_view *v = endpoints_take(s->view->endpoints);
+    *t = INT64_MAX;
+    for (size_t i = 0; i < v->n; i++)
+        if (v->v[i].known && v->v[i].info.has_store && v->v[i].info.mint < *t)
+            *t = v->v[i].info.mint;
+    endpoints_release(v);
+    return *t != INT64_MAX;
+}
+
+static const struct storage_ops storage_ops = { .querier = view_open,
+                                                .appender = no_appender,
+                                                .start_time = view_start_time };
+
+struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o)
+{
+    struct request_storage *s = ARENA_NEW(a, struct request_storage);
+    *s = (struct request_storage){ .base = { &storage_ops }, .view = v, .o = *o };
+    return &s->base;
+}

@@ -1,0 +1,113 @@
+/* `azuread` of remote_write: one table serves the five ways to authenticate, each shows the keys that it knows. */
+#include "longterm/remote/remote_config_int.h"
+
+#include "base/crypto/ids.h"
+
+#define ROW(kind_, field_, doc_) kind_(struct azuread_identity, field_, #field_, doc_)
+#define CLIENT_ID                ROW(BIND_STR, client_id, "Of the application or identity.")
+#define TENANT_ID                ROW(BIND_STR, tenant_id, "Of the directory.")
+#define IDENTITY(name_, go_name_, ...)                                                             \
+    static const struct bind name_##_fields[] = { __VA_ARGS__ };                                   \
+    static const struct bind_type name_##_bind =                                                   \
+        BIND_TYPE("azuread." go_name_, struct azuread_identity, name_##_fields)
+
+IDENTITY(managed, "ManagedIdentityConfig", CLIENT_ID);
+IDENTITY(workload, "WorkloadIdentityConfig", CLIENT_ID, TENANT_ID,
+         ROW(BIND_STR, token_file_path,
+             "File of the token; /var/run/secrets/azure/tokens/azure-identity-token."));
+IDENTITY(oauth, "OAuthConfig", CLIENT_ID, ROW(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
+IDENTITY(sdk, "SDKConfig", TENANT_ID);
+IDENTITY(certificate, "CertificateConfig", CLIENT_ID, TENANT_ID,
+         ROW(BIND_STR, certificate_path, "File of the certificate."),
+         ROW(BIND_STR, certificate_key_path, "File of its key."),
+         ROW(BIND_SECRET, certificate_password, "Password of the file."),
+         ROW(BIND_BOOL, send_certificate_chain, "Send the chain with the assertion."));
+
+static const struct bind azuread_fields[] = {
+    BIND_POINTER(struct azuread_config, managed_identity, "managed_identity", "Managed identity.",
+                 &managed_bind),
+    BIND_POINTER(struct azuread_config, workload_identity, "workload_identity",
+                 "Workload identity.", &workload_bind),
+    BIND_POINTER(struct azuread_config, oauth, "oauth", "Application with a secret.", &oauth_bind),
+    BIND_POINTER(struct azuread_config, sdk, "sdk", "Default chain of the SDK.", &sdk_bind),
+    BIND_POINTER(struct azuread_config, certificate, "certificate",
+                 "Application with a certificate.", &certificate_bind),
+    BIND_STR(struct azuread_config, cloud, "cloud", "AzurePublic, AzureGovernment or AzureChina."),
+    BIND_STR(struct azuread_config, scope, "scope", "Scope of the token."),
+};
+
+static bool need(struct str value, const char *who, const char *key, struct err *err)
+{
+    return value.n || err_set(err, ERR_INVALID,
+                              "must provide an Azure %s %s in the Azure AD config", who, key);
+}
+
+static bool check_uuid(struct str value, const char *who, const char *key, struct err *err)
+{
+    return uuid_valid(value) ||
+           err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", who, key);
+}
+
+static bool check_identity(struct azuread_config *c, struct err *err)
+{
+    struct azuread_identity *i;
+    if ((i = c->managed_identity))
+        return i->client_id.n == 0 ||
+               check_uuid(i->client_id, "Managed Identity", "client_id", err);
+    if ((i = c->workload_identity)) {
+        if (i->token_file_path.n == 0)
+            i->token_file_path = STR("/var/run/secrets/azure/tokens/azure-identity-token");
+        return need(i->client_id, "Workload Identity", "client_id", err) &&
+               need(i->tenant_id, "Workload Identity", "tenant_id", err) &&
+               check_uuid(i->client_id, "Workload Identity", "client_id", err) &&
+               check_uuid(i->tenant_id, "Workload Identity", "tenant_id", err);
+    }
+    if ((i = c->oauth))
+        return need(i->client_id, "OAuth", "client_id", err) &&
+               need(i->client_secret, "OAuth", "client_secret", err) &&
+               need(i->tenant_id, "OAuth", "tenant_id", err) &&
+               check_uuid(i->client_id, "OAuth", "client_id", err);
+    if ((i = c->certificate))
+        return need(i->client_id, "Certificate", "client_id", err) &&
+               need(i->tenant_id, "Certificate", "tenant_id", err) &&
+               need(i->certificate_path, "Certificate", "certificate_path", err) &&
+               check_uuid(i->client_id, "Certificate", "client_id", err);
+    return true;
+}
+
+static bool scope_is_valid(struct str scope)
+{
+    for (size_t i = 0; i < scope.n; i++)
+        if (!ascii_is_alnum(scope.p[i]) &&
+            str_find_byte(STR("_ \t\n\f\r:/.-"), scope.p[i]) == STR_NPOS)
+            return false;
+    return true;
+}
+
+static bool azuread_check(struct binding *b, void *object, struct err *err)
+{
+    struct azuread_config *c = object;
+    (void)b;
+    int ways =
+        !!c->managed_identity + !!c->workload_identity + !!c->oauth + !!c->sdk + !!c->certificate;
+    if (c->cloud.n == 0)
+        c->cloud = STR("AzurePublic");
+    if (!str_eq(c->cloud, STR("AzurePublic")) && !str_eq(c->cloud, STR("AzureGovernment")) &&
+        !str_eq(c->cloud, STR("AzureChina")))
+        return err_set(err, ERR_INVALID, "must provide a cloud in the Azure AD config");
+    if (ways == 0)
+        return err_set(err, ERR_INVALID,
+                       "must provide an Azure Managed Identity, Azure Workload Identity, Azure "
+                       "OAuth, Azure Certificate or "
+                       "Azure SDK in the Azure AD config");
+    if (ways > 1)
+        return err_set(err, ERR_INVALID,
+                       "cannot provide multiple authentication methods in the Azure AD config");
+    return check_identity(c, err) &&
+           (scope_is_valid(c->scope) ||
+            err_set(err, ERR_INVALID, "the provided scope contains invalid characters"));
+}
+
+const struct bind_type azuread_config_bind =
+    BIND_TYPE("azuread.plain", struct azuread_config, azuread_fields, .title = "azuread",
+              .check = azuread_check);

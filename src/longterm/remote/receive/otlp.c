@@ -1,0 +1,969 @@
+/* Stores an OTLP ExportMetricsServiceRequest.
+ *
+ * A request is a tree of resources, scopes, metrics and data points. The receiver walks the
+ * encoded message in place and appends to one batch as it goes; no decoded copy is built. decode()
+ * reads the singular fields of a message into named slots by means of a table. The four kinds of
+ * data point number their fields differently but share the slots, so one code path reads them all.
+ *
+ * The labels of a series come from three layers. From the weakest to the strongest, they are:
+ *
+ *   1. the resource attributes that the configuration promotes,
+ *   2. the attributes of the data point,
+ *   3. job and instance, the scope, the type, the unit and the name, and le or quantile.
+ *
+ * Any error rejects the whole request. The exception is a new series that the storage has no
+ * memory for: it is reported, and the other series are kept. Every step charges the batch for the
+ * text that it reads, which bounds time and memory (REMOTE_EXPANDED_BYTES_MAX).
+ *
+ * A request is handled on one thread. Any number of requests may run at once. */
+#include "base/map.h"
+#include "base/mem.h"
+#include "base/num.h"
+#include "base/utf8.h"
+#include "base/wire/pb.h"
+#include "longterm/remote/receive/batch_int.h"
+#include "longterm/remote/receive/otlp_int.h"
+#include "longterm/remote/receive/receiver_int.h"
+#include "model/sample.h"
+
+#include <math.h>
+
+#define ATTRIBUTES_MAX      1024 /* of one message */
+#define EXEMPLARS_MAX       1024 /* of one data point; further ones are ignored */
+#define EXEMPLAR_RUNES_MAX  128  /* of all labels of an exemplar, as OpenMetrics specifies */
+#define INFO_INTERVALS_MAX  10000
+#define LOOKBACK_DEFAULT_MS (5 * 60 * 1000)
+#define ZERO_THRESHOLD      1e-128 /* Prometheus uses this one, whatever the data point says */
+
+enum { TEMPORALITY_DELTA = 1, TEMPORALITY_CUMULATIVE = 2 };
+enum { FLAG_NO_RECORDED_VALUE = 1 };
+
+/* ---- the wire format ---- */
+
+/* The meanings of singular fields. The members of a oneof share a slot, so the last one wins. */
+enum slot {
+    SLOT_IGNORED,
+    SLOT_NAME,
+    SLOT_TEXT, /* the description of a metric, or the version of a scope */
+    SLOT_UNIT,
+    SLOT_BODY, /* the nested message */
+    SLOT_TEMPORALITY,
+    SLOT_MONOTONIC,
+    SLOT_START,
+    SLOT_TIME,
+    SLOT_VALUE,
+    SLOT_COUNT,
+    SLOT_SUM,
+    SLOT_FLAGS,
+    SLOT_SCALE,
+    SLOT_ZERO_COUNT,
+    SLOT_POSITIVE,
+    SLOT_NEGATIVE,
+    SLOT_OFFSET,
+    SLOT_QUANTILE,
+    SLOT_SPAN_ID,
+    SLOT_TRACE_ID,
+    SLOTS,
+};
+
+#define FIELD_NUMBERS 12
+struct schema {
+    struct {
+        enum slot slot;
+        enum pb_type type;
+    } fields[FIELD_NUMBERS]; /* by field number */
+};
+
+/* The numbers of repeated fields and of the members of oneofs. */
+enum {
+    REQUEST_RESOURCES = 1,
+    RESOURCE_SCOPES = 2,
+    RESOURCE_ATTRIBUTES = 1,
+    SCOPE_METRICS = 2,
+    SCOPE_ATTRIBUTES = 3,
+    METRIC_AS_GAUGE = 5,
+    METRIC_AS_SUM = 7,
+    METRIC_AS_HISTOGRAM = 9,
+    METRIC_AS_EXPONENTIAL = 10,
+    METRIC_AS_SUMMARY = 11,
+    DATA_POINTS = 1,
+    VALUE_AS_INT = 6, /* in NumberDataPoint and in Exemplar */
+    HISTOGRAM_COUNTS = 6,
+    HISTOGRAM_BOUNDS = 7,
+    BUCKETS_COUNTS = 2,
+    SUMMARY_QUANTILES = 6,
+    EXEMPLAR_ATTRIBUTES = 7,
+};
+
+#define BYTES(slot)  { SLOT_##slot, PB_LEN }
+#define VARINT(slot) { SLOT_##slot, PB_VARINT }
+#define FIXED(slot)  { SLOT_##slot, PB_I64 }
+
+/* clang-format off */
+/* ResourceMetrics and ScopeMetrics. The text is the schema URL. */
+static const struct schema group_schema = { { [1] = BYTES(BODY), [3] = BYTES(TEXT) } };
+static const struct schema scope_schema = { { [1] = BYTES(NAME), [2] = BYTES(TEXT) } };
+static const struct schema metric_schema = { {
+    [1] = BYTES(NAME), [2] = BYTES(TEXT), [3] = BYTES(UNIT),
+    [METRIC_AS_GAUGE] = BYTES(BODY), [METRIC_AS_SUM] = BYTES(BODY),
+    [METRIC_AS_HISTOGRAM] = BYTES(BODY), [METRIC_AS_EXPONENTIAL] = BYTES(BODY),
+    [METRIC_AS_SUMMARY] = BYTES(BODY),
+} };
+static const struct schema data_schema = { { [2] = VARINT(TEMPORALITY), [3] = VARINT(MONOTONIC) } };
+static const struct schema number_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(VALUE), [VALUE_AS_INT] = FIXED(VALUE),
+    [8] = VARINT(FLAGS),
+} };
+static const struct schema histogram_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [10] = VARINT(FLAGS),
+} };
+static const struct schema exponential_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [6] = VARINT(SCALE), [7] = FIXED(ZERO_COUNT), [8] = BYTES(POSITIVE), [9] = BYTES(NEGATIVE),
+    [10] = VARINT(FLAGS),
+} };
+static const struct schema summary_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [8] = VARINT(FLAGS),
+} };
+static const struct schema buckets_schema = { { [1] = VARINT(OFFSET) } };
+static const struct schema quantile_schema = { { [1] = FIXED(QUANTILE), [2] = FIXED(VALUE) } };
+static const struct schema exemplar_schema = { {
+    [2] = FIXED(TIME), [3] = FIXED(VALUE), [4] = BYTES(SPAN_ID), [5] = BYTES(TRACE_ID),
+    [VALUE_AS_INT] = FIXED(VALUE),
+} };
+/* clang-format on */
+
+/* A decoded message. The slot of an absent field is zero, including its field number. */
+struct message {
+    struct str encoded;
+    struct pb_field slots[SLOTS];
+};
+
+/* The state of one request. */
+struct ingest {
+    const struct otlp_settings *settings;
+    const struct otlp_config *config;
+    struct in_batch batch;   /* batch.scratch is reset for each data point */
+    struct arena *arena;     /* lasts for the request */
+    struct buf text;         /* scratch space for one name or value */
+    struct map info_samples; /* the samples of target_info written so far */
+
+    /* The current resource and scope. */
+    struct arena resource_arena;
+    struct label_set promoted; /* layer 1 */
+    struct label_set identity; /* job and instance */
+    struct label_set scope;    /* the otel_scope_* labels */
+    int64_t first_ms, last_ms; /* the time range of the resource's data points */
+
+    /* The current metric. */
+    struct str name;
+    struct series_metadata metadata;
+    bool described; /* the metadata has been stored */
+    bool delta;
+
+    /* The current data point and series. */
+    struct label_set labels;
+    series_ref ref;
+    int64_t start_ms, time_ms;
+    bool stale;
+    struct exemplar *exemplars; /* those that are not stored yet */
+    size_t exemplars_count;
+};
+
+/* Reports an error in the request. Always returns false. */
+static bool PRINTF_LIKE(2, 3) reject(struct ingest *in, const char *format, ...)
+{
+    struct err err;
+    va_list args;
+    va_start(args, format);
+    err_vset(&err, ERR_INVALID, format, args);
+    va_end(args);
+
+    (void)in_batch_problem(&in->batch, 400, "%s", err.text);
+    return false;
+}
+
+static bool reject_encoding(struct ingest *in)
+{
+    return reject(in, "proto: illegal wireType or unexpected EOF");
+}
+
+/* Reads the singular fields of a message and checks the framing of all its fields. Unknown fields
+ * and fields of the wrong wire type are ignored. */
+static bool decode(struct ingest *in, struct str encoded, const struct schema *schema,
+                   struct message *m)
+{
+    struct pb_reader reader;
+    *m = (struct message){ .encoded = encoded };
+    pb_reader_init(&reader, encoded);
+
+    for (struct pb_field f; pb_next(&reader, &f);)
+        if (f.number < FIELD_NUMBERS && f.type == schema->fields[f.number].type)
+            m->slots[schema->fields[f.number].slot] = f;
+    return !reader.failed || reject_encoding(in);
+}
+
+/* Calls visit for each nested message with the given field number, until one call fails. */
+static bool visit_each(struct ingest *in, struct str encoded, uint32_t number,
+                       bool (*visit)(struct ingest *, struct str))
+{
+    struct pb_reader reader;
+    pb_reader_init(&reader, encoded);
+
+    for (struct str nested; pb_next_bytes(&reader, number, &nested);)
+        if (!visit(in, nested))
+            return false;
+    return !reader.failed || reject_encoding(in);
+}
+
+static int64_t milliseconds(const struct message *m, enum slot slot)
+{
+    return pb_i64(&m->slots[slot]) / 1000000;
+}
+
+static double number_value(const struct message *m)
+{
+    const struct pb_field *f = &m->slots[SLOT_VALUE];
+    return f->number == VALUE_AS_INT ? (double)pb_i64(f) : pb_f64(f);
+}
+
+/* The values of a repeated numeric field, as raw bits. */
+struct numbers {
+    uint64_t *v;
+    size_t n, capacity;
+};
+
+static bool numbers_push(struct ingest *in, struct numbers *list, uint64_t bits)
+{
+    if (list->n == REMOTE_BUCKETS_MAX)
+        return reject(in, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
+    ARENA_RESERVE(&in->batch.scratch, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = bits;
+    return true;
+}
+
+/* Reads a repeated field of varints or 64-bit values, packed or not, into the scratch arena. */
+static bool read_numbers(struct ingest *in, struct str encoded, uint32_t number, enum pb_type type,
+                         struct numbers *list)
+{
+    struct pb_reader reader;
+    bool ok = true, cut = false;
+    *list = (struct numbers){ 0 };
+    pb_reader_init(&reader, encoded);
+
+    for (struct pb_field f; ok && !cut && pb_next(&reader, &f);) {
+        if (f.number != number)
+            continue;
+        if (f.type == type) {
+            ok = numbers_push(in, list, f.value);
+        } else if (f.type == PB_LEN && type == PB_VARINT) {
+            for (uint64_t v; ok && pb_packed_varint(&f.bytes, &v, &cut);)
+                ok = numbers_push(in, list, v);
+        } else if (f.type == PB_LEN) {
+            cut = f.bytes.n % 8 != 0;
+            for (size_t at = 0; ok && at + 8 <= f.bytes.n; at += 8)
+                ok = numbers_push(in, list, get_le64((const uint8_t *)f.bytes.p + at));
+        }
+    }
+    return ok && (!cut || reject_encoding(in)) && in_batch_spend(&in->batch, list->n * COST_BUCKET);
+}
+
+/* ---- attributes and labels ---- */
+
+/* Returns text itself if it is UTF-8, and otherwise a copy with U+FFFD for the invalid bytes. */
+static struct str as_utf8(struct arena *a, struct str text)
+{
+    if (utf8_valid(text))
+        return text.n > 0 ? text : STR_EMPTY;
+    struct buf repaired = { 0 };
+    utf8_append_valid(&repaired, text);
+    return arena_str_take(a, &repaired);
+}
+
+/* Returns an AnyValue as a label value. A plain string is not copied. */
+static struct str attribute_value(struct ingest *in, struct arena *a, struct str any_value)
+{
+    struct pb_reader reader;
+    struct pb_field f;
+    pb_reader_init(&reader, any_value);
+    if (pb_next(&reader, &f) && f.number == 1 && f.type == PB_LEN && reader.rest.n == 0)
+        return as_utf8(a, f.bytes);
+
+    buf_reset(&in->text);
+    otlp_value_text(&in->text, any_value);
+    return as_utf8(a, arena_str(a, buf_view(&in->text)));
+}
+
+/* Attributes as pairs of text, in the order of the message. Keys are not translated yet. */
+struct attributes {
+    struct label *v;
+    size_t n, capacity;
+};
+
+static bool read_attribute(struct ingest *in, struct arena *a, struct str encoded,
+                           struct label *out)
+{
+    if (encoded.n > REMOTE_LABEL_BYTES_MAX)
+        return reject(in, "attribute too large: %zu bytes, the limit is %zu", encoded.n,
+                      REMOTE_LABEL_BYTES_MAX);
+
+    struct str key = STR_EMPTY, value = STR_EMPTY;
+    struct pb_reader reader;
+    pb_reader_init(&reader, encoded);
+    for (struct pb_field f; pb_next(&reader, &f);)
+        if (f.type == PB_LEN && f.number <= 2)
+            *(f.number == 1 ? &key : &value) = f.bytes;
+    if (reader.failed)
+        return reject_encoding(in);
+
+    *out = (struct label){ as_utf8(a, key), attribute_value(in, a, value) };
+    return true;
+}
+
+static bool read_attributes(struct ingest *in, struct arena *a, struct str encoded, uint32_t number,
+                            struct attributes *list)
+{
+    struct pb_reader reader;
+    *list = (struct attributes){ 0 };
+    pb_reader_init(&reader, encoded);
+
+    for (struct str pair; pb_next_bytes(&reader, number, &pair); list->n++) {
+        if (list->n == ATTRIBUTES_MAX)
+            return reject(in, "more than %d attributes", ATTRIBUTES_MAX);
+        ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+        if (!read_attribute(in, a, pair, &list->v[list->n]))
+            return false;
+
+        /* Text that is used in place costs no more than the request itself. */
+        size_t bytes = list->v[list->n].name.n + list->v[list->n].value.n;
+        if (bytes > pair.n && !in_batch_spend(&in->batch, bytes))
+            return false;
+    }
+    return !reader.failed || reject_encoding(in);
+}
+
+static bool label_name(struct ingest *in, struct arena *a, struct str key, struct str *name)
+{
+    struct err err;
+    buf_reset(&in->text);
+    if (!otlp_label_name(&in->text, in->config, key, &err))
+        return reject(in, "%s", err.text);
+
+    *name = str_eq(buf_view(&in->text), key) ? key : arena_str(a, buf_view(&in->text));
+    return true;
+}
+
+/* Sorts attributes by key and keeps equal keys in their order. They are usually sorted already. */
+static void sort_attributes(struct attributes *list)
+{
+    for (size_t i = 1; i < list->n; i++) {
+        const struct label moving = list->v[i];
+        if (str_cmp(list->v[i - 1].name, moving.name) <= 0)
+            continue;
+
+        size_t low = 0, high = i - 1;
+        while (low < high) {
+            size_t middle = (low + high) / 2;
+            if (str_cmp(list->v[middle].name, moving.name) <= 0)
+                low = middle + 1;
+            else
+                high = middle;
+        }
+        memmove(&list->v[low + 1], &list->v[low], (i - low) * sizeof moving);
+        list->v[low] = moving;
+    }
+}
+
+/* Makes attributes the labels of the current series (layer 2). If escaping gives several keys the
+ * same name, their values are joined with semicolons in the order of the keys. Without escaping, a
+ * repeated key stays repeated, and begin_series() rejects it. */
+static bool set_labels(struct ingest *in, struct attributes *list)
+{
+    struct arena *a = &in->batch.scratch;
+    sort_attributes(list);
+    in->labels.n = 0;
+
+    for (size_t i = 0; i < list->n; i++) {
+        struct str name = STR_EMPTY, value = list->v[i].value;
+        if (!label_name(in, a, list->v[i].name, &name))
+            return false;
+
+        /* Escaping seldom changes the order, so most labels belong at the end. */
+        size_t n = in->labels.n;
+        if (n == 0 || !otlp_escapes(in->config->translation) ||
+            str_cmp(in->labels.v[n - 1].name, name) < 0) {
+            if (value.n > 0)
+                label_set_insert(&in->labels, n, name, value);
+            continue;
+        }
+
+        const struct str parts[] = { label_set_get(&in->labels, name), STR(";"), value };
+        if (parts[0].n > 0) {
+            if (!in_batch_spend(&in->batch, parts[0].n + value.n))
+                return false;
+            value = arena_concat(a, parts, ARRAY_LEN(parts));
+        }
+        label_set_put(&in->labels, name, value);
+    }
+    return true;
+}
+
+static struct labels current_labels(const struct ingest *in)
+{
+    return (struct labels){ in->labels.v, in->labels.n };
+}
+
+static void add_type_and_unit(struct ingest *in)
+{
+    if (!in->settings->type_and_unit)
+        return;
+    if (in->metadata.type != SERIES_UNKNOWN)
+        label_set_put(&in->labels, STR("__type__"), series_type_text(in->metadata.type));
+    if (in->metadata.unit.n > 0)
+        label_set_put(&in->labels, STR("__unit__"), in->metadata.unit);
+}
+
+/* ---- series ---- */
+
+/* Names the current series after the metric and a suffix, and checks its labels. */
+static bool begin_series(struct ingest *in, struct str suffix)
+{
+    const struct str parts[] = { in->name, suffix };
+    struct str name = suffix.n > 0 ? arena_concat(&in->batch.scratch, parts, 2) : in->name;
+    label_set_put(&in->labels, STR("__name__"), name);
+    in->ref = 0;
+
+    if (name.n == 0)
+        return reject(in, "invalid metric name or labels");
+    if (in->labels.n == LABEL_SET_MAX)
+        return reject(in, "more than %d labels in one series", LABEL_SET_MAX);
+    for (size_t i = 1; i < in->labels.n && !otlp_escapes(in->config->translation); i++)
+        if (str_eq(in->labels.v[i - 1].name, in->labels.v[i].name))
+            return reject(in, "label name %s is not unique: invalid sample",
+                          go_quoted(in->labels.v[i].name).text);
+    return in_batch_spend_labels(&in->batch, current_labels(in));
+}
+
+/* Handles the result of an append to the current series. The first series of a metric that the
+ * storage accepts gets the metadata. */
+static bool finish_append(struct ingest *in, enum append_status status)
+{
+    if (status != APPEND_OK) {
+        in->ref = 0;
+        return in_batch_refused(&in->batch, status, current_labels(in)) &&
+               status == APPEND_SERIES_CAPPED;
+    }
+    if (!in->described)
+        (void)append_metadata(in->batch.appender, in->ref, &in->metadata);
+    in->described = true;
+    return true;
+}
+
+static bool append_value(struct ingest *in, double value)
+{
+    const struct labels labels = current_labels(in);
+    return finish_append(in, in_batch_sample(&in->batch, &in->ref, &labels, in->start_ms,
+                                             in->time_ms, in->stale ? stale_nan() : value));
+}
+
+static bool store_float(struct ingest *in, struct str suffix, double value)
+{
+    return begin_series(in, suffix) && append_value(in, value);
+}
+
+/* Sets the label le or quantile. */
+static void set_number_label(struct ingest *in, struct str name, double value)
+{
+    buf_reset(&in->text);
+    num_write_f64(&in->text, value, 'f', -1);
+    label_set_put(&in->labels, name, arena_str(&in->batch.scratch, buf_view(&in->text)));
+}
+
+/* ---- exemplars ---- */
+
+/* Adds a trace or span ID in hexadecimal. An ID that consists of zeros means that there is none. */
+static void add_id_label(struct arena *a, struct attributes *list, struct str name, struct str id)
+{
+    size_t zeros = 0;
+    while (zeros < id.n && id.p[zeros] == 0)
+        zeros++;
+    if (zeros == id.n)
+        return;
+
+    char *hex = arena_alloc_array(a, id.n, 2);
+    for (size_t i = 0; i < id.n; i++) {
+        hex[2 * i] = "0123456789abcdef"[(unsigned char)id.p[i] >> 4];
+        hex[2 * i + 1] = "0123456789abcdef"[id.p[i] & 15];
+    }
+    ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = (struct label){ name, str_of(hex, 2 * id.n) };
+}
+
+/* The labels of an exemplar are its IDs, and its attributes if all of them fit the length limit. */
+static bool read_exemplar(struct ingest *in, struct str encoded, struct exemplar *out)
+{
+    struct arena *a = &in->batch.scratch;
+    struct message m;
+    struct attributes list;
+    if (!decode(in, encoded, &exemplar_schema, &m) ||
+        !read_attributes(in, a, encoded, EXEMPLAR_ATTRIBUTES, &list))
+        return false;
+
+    size_t attributes_count = list.n, runes = 0;
+    add_id_label(a, &list, STR("trace_id"), m.slots[SLOT_TRACE_ID].bytes);
+    add_id_label(a, &list, STR("span_id"), m.slots[SLOT_SPAN_ID].bytes);
+    for (size_t i = 0; i < list.n; i++)
+        runes += utf8_count(list.v[i].name) + utf8_count(list.v[i].value);
+
+    *out = (struct exemplar){
+        .value = number_value(&m),
+        .t = milliseconds(&m, SLOT_TIME),
+        .has_t = true,
+    };
+    size_t first = runes > EXEMPLAR_RUNES_MAX ? attributes_count : 0;
+    if (first < list.n)
+        out->labels = labels_normalize(list.v + first, list.n - first);
+    return in_batch_spend(&in->batch, list.n * COST_LABEL);
+}
+
+static bool read_exemplars(struct ingest *in, struct str point, uint32_t number)
+{
+    struct pb_reader reader;
+    size_t capacity = 0;
+    pb_reader_init(&reader, point);
+
+    struct str encoded;
+    while (in->exemplars_count < EXEMPLARS_MAX && pb_next_bytes(&reader, number, &encoded)) {
+        ARENA_RESERVE(&in->batch.scratch, in->exemplars, capacity, in->exemplars_count + 1);
+        if (!read_exemplar(in, encoded, &in->exemplars[in->exemplars_count++]))
+            return false;
+    }
+    return true;
+}
+
+/* Stores the pending exemplars with the current series, up to the first one above `bound`. An
+ * exemplar that the storage rejects is dropped silently. */
+static bool store_exemplars(struct ingest *in, double bound)
+{
+    for (; in->exemplars_count > 0 && !(in->exemplars->value > bound); in->exemplars_count--) {
+        const struct exemplar *e = in->exemplars++;
+        if (!in_batch_spend_exemplar(&in->batch, current_labels(in)))
+            return false;
+        if (in->ref && append_exemplar(in->batch.appender, in->ref, e) == APPEND_OK)
+            in->batch.written[WRITE_EXEMPLARS]++;
+    }
+    return true;
+}
+
+/* ---- data points ---- */
+
+static bool store_number(struct ingest *in, const struct message *point)
+{
+    return store_float(in, STR_EMPTY, number_value(point)) && store_exemplars(in, HUGE_VAL);
+}
+
+/* Completes a native histogram that has its buckets already, and stores it. */
+static bool store_native(struct ingest *in, const struct message *point, struct int_histogram h)
+{
+    h.hint = in->delta ? RESET_GAUGE : RESET_UNKNOWN;
+    h.count = pb_u64(&point->slots[SLOT_COUNT]);
+    h.sum = pb_f64(&point->slots[SLOT_SUM]);
+    if (in->stale) {
+        h.sum = stale_nan();
+        h.count = h.zero_count = 0;
+        h.zero_threshold = 0;
+        h.positive = h.negative = (struct int_side){ 0 };
+    }
+    if (!begin_series(in, STR_EMPTY))
+        return false;
+
+    const struct labels labels = current_labels(in);
+    struct histogram_message sample = { .t = in->time_ms, .start = in->start_ms, .h = h };
+    return finish_append(in, in_batch_histogram(&in->batch, &in->ref, &labels, &sample)) &&
+           store_exemplars(in, HUGE_VAL);
+}
+
+static bool store_bucket(struct ingest *in, double bound, uint64_t cumulative_count)
+{
+    set_number_label(in, STR("le"), bound);
+    return store_float(in, STR("_bucket"), (double)cumulative_count) && store_exemplars(in, bound);
+}
+
+static bool store_sum(struct ingest *in, const struct message *point)
+{
+    return store_float(in, STR("_sum"), pb_f64(&point->slots[SLOT_SUM]));
+}
+
+static bool store_count(struct ingest *in, const struct message *point)
+{
+    return store_float(in, STR("_count"), (double)pb_u64(&point->slots[SLOT_COUNT]));
+}
+
+/* Stores a histogram with explicit bounds, as a native histogram or as classic series. */
+static bool store_histogram(struct ingest *in, const struct message *point)
+{
+    struct arena *a = &in->batch.scratch;
+    struct numbers counts, bounds;
+    if (!read_numbers(in, point->encoded, HISTOGRAM_COUNTS, PB_I64, &counts) ||
+        !read_numbers(in, point->encoded, HISTOGRAM_BOUNDS, PB_I64, &bounds))
+        return false;
+
+    if (in->config->convert_histograms_to_nhcb) {
+        double *values = arena_alloc_array(a, bounds.n, sizeof *values);
+        for (size_t i = 0; i < bounds.n; i++)
+            values[i] = f64_from_bits(bounds.v[i]);
+        const struct int_histogram h = {
+            .schema = HISTOGRAM_SCHEMA_CUSTOM,
+            .positive = otlp_buckets(a, counts.v, counts.n, 0, 0, false),
+            .custom_values = bounds.n > 0 ? values : NULL,
+            .custom_values_count = bounds.n,
+        };
+        return store_native(in, point, h);
+    }
+
+    bool ok =
+        (point->slots[SLOT_SUM].number == 0 || store_sum(in, point)) && store_count(in, point);
+    uint64_t cumulative = 0;
+    for (size_t i = 0; ok && i < bounds.n && i < counts.n; i++) {
+        cumulative += counts.v[i];
+        ok = store_bucket(in, f64_from_bits(bounds.v[i]), cumulative);
+    }
+    return ok && store_bucket(in, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
+}
+
+static bool read_side(struct ingest *in, struct str encoded, int32_t down, struct int_side *side)
+{
+    struct message m;
+    struct numbers counts;
+    if (!decode(in, encoded, &buckets_schema, &m) ||
+        !read_numbers(in, encoded, BUCKETS_COUNTS, PB_VARINT, &counts))
+        return false;
+
+    int32_t offset = (int32_t)pb_s64(&m.slots[SLOT_OFFSET]);
+    *side = otlp_buckets(&in->batch.scratch, counts.v, counts.n, offset, down, true);
+    return true;
+}
+
+/* The scale of OTLP is the schema of Prometheus. Finer scales than it supports are reduced. */
+static bool store_exponential(struct ingest *in, const struct message *point)
+{
+    int32_t scale = (int32_t)pb_s64(&point->slots[SLOT_SCALE]);
+    if (scale < HISTOGRAM_SCHEMA_MIN)
+        return reject(in,
+                      "cannot convert exponential to native histogram. Scale must be >= %d, was %d",
+                      HISTOGRAM_SCHEMA_MIN, scale);
+
+    struct int_histogram h = {
+        .schema = scale < HISTOGRAM_SCHEMA_MAX ? scale : HISTOGRAM_SCHEMA_MAX,
+        .zero_threshold = ZERO_THRESHOLD,
+        .zero_count = pb_u64(&point->slots[SLOT_ZERO_COUNT]),
+    };
+    return read_side(in, point->slots[SLOT_POSITIVE].bytes, scale - h.schema, &h.positive) &&
+           read_side(in, point->slots[SLOT_NEGATIVE].bytes, scale - h.schema, &h.negative) &&
+           store_native(in, point, h);
+}
+
+static bool store_quantile(struct ingest *in, struct str encoded)
+{
+    struct message m;
+    if (!decode(in, encoded, &quantile_schema, &m))
+        return false;
+    set_number_label(in, STR("quantile"), pb_f64(&m.slots[SLOT_QUANTILE]));
+    return store_float(in, STR_EMPTY, number_value(&m));
+}
+
+static bool store_summary(struct ingest *in, const struct message *point)
+{
+    return store_sum(in, point) && store_count(in, point) &&
+           visit_each(in, point->encoded, SUMMARY_QUANTILES, store_quantile);
+}
+
+/* How each kind of metric is read and stored. */
+static const struct metric_format {
+    enum otlp_kind kind;
+    enum series_type type;
+    bool has_temporality;
+    const struct schema *point_schema;
+    uint32_t attributes_field, exemplars_field; /* 0 if exemplars are not stored */
+    bool (*store)(struct ingest *in, const struct message *point);
+} metric_formats[FIELD_NUMBERS] = {
+    [METRIC_AS_GAUGE] = { OTLP_GAUGE, SERIES_GAUGE, false, &number_schema, 7, 0, store_number },
+    [METRIC_AS_SUM] = { OTLP_SUM, SERIES_GAUGE, true, &number_schema, 7, 5, store_number },
+    [METRIC_AS_HISTOGRAM] = { OTLP_HISTOGRAM, SERIES_TYPE_HISTOGRAM, true, &histogram_schema, 9, 8,
+                              store_histogram },
+    [METRIC_AS_EXPONENTIAL] = { OTLP_EXPONENTIAL, SERIES_TYPE_HISTOGRAM, true, &exponential_schema,
+                                1, 11, store_exponential },
+    [METRIC_AS_SUMMARY] = { OTLP_SUMMARY, SERIES_SUMMARY, false, &summary_schema, 7, 0,
+                            store_summary },
+};
+
+static bool ingest_point(struct ingest *in, const struct metric_format *format, struct str encoded)
+{
+    struct message point;
+    struct attributes attributes;
+    arena_reset(&in->batch.scratch);
+    in->exemplars = NULL;
+    in->exemplars_count = 0;
+    if (!decode(in, encoded, format->point_schema, &point) ||
+        !read_attributes(in, &in->batch.scratch, encoded, format->attributes_field, &attributes) ||
+        !set_labels(in, &attributes) ||
+        (format->exemplars_field && !read_exemplars(in, encoded, format->exemplars_field)))
+        return false;
+
+    label_set_merge(&in->labels, &in->promoted, false);
+    label_set_merge(&in->labels, &in->identity, true);
+    label_set_merge(&in->labels, &in->scope, true);
+    add_type_and_unit(in);
+
+    in->start_ms = milliseconds(&point, SLOT_START);
+    in->time_ms = milliseconds(&point, SLOT_TIME);
+    in->stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
+    in->first_ms = in->time_ms < in->first_ms ? in->time_ms : in->first_ms;
+    in->last_ms = in->time_ms > in->last_ms ? in->time_ms : in->last_ms;
+    return format->store(in, &point);
+}
+
+/* ---- metrics, scopes and resources ---- */
+
+/* Sets the name and the metadata of the current metric. */
+static bool describe_metric(struct ingest *in, const struct message *metric, enum otlp_kind kind,
+                            enum series_type type)
+{
+    struct arena *a = &in->resource_arena;
+    struct str name = metric->slots[SLOT_NAME].bytes, unit = metric->slots[SLOT_UNIT].bytes;
+    struct err err;
+
+    buf_reset(&in->text);
+    if (!otlp_metric_name(&in->text, in->config->translation, name, unit, kind, &err))
+        return reject(in, "%s", err.text);
+    in->name = as_utf8(a, arena_str(a, buf_view(&in->text)));
+
+    buf_reset(&in->text);
+    otlp_unit_name(&in->text, unit);
+    in->metadata = (struct series_metadata){
+        .type = type,
+        .unit = arena_str(a, buf_view(&in->text)),
+        .help = as_utf8(a, metric->slots[SLOT_TEXT].bytes),
+    };
+    in->described = false;
+    return in_batch_spend(&in->batch, COST_LABEL + in->name.n + in->metadata.help.n);
+}
+
+static bool ingest_metric(struct ingest *in, struct str encoded)
+{
+    struct message metric, data;
+    if (!decode(in, encoded, &metric_schema, &metric) ||
+        !decode(in, metric.slots[SLOT_BODY].bytes, &data_schema, &data))
+        return false;
+
+    struct str name = metric.slots[SLOT_NAME].bytes;
+    const struct metric_format *format = &metric_formats[metric.slots[SLOT_BODY].number];
+    if (!format->store)
+        return reject(in,
+                      "could not get aggregation temporality for %.*s as it has unsupported metric "
+                      "type Empty",
+                      STR_ARG(name));
+
+    uint64_t temporality =
+        format->has_temporality ? pb_u64(&data.slots[SLOT_TEMPORALITY]) : TEMPORALITY_CUMULATIVE;
+    in->delta = temporality == TEMPORALITY_DELTA;
+    if (temporality != TEMPORALITY_CUMULATIVE && !(in->delta && in->settings->delta))
+        return reject(in, "invalid temporality and type combination for metric %s",
+                      go_quoted(name).text);
+
+    /* Prometheus has no type for deltas. */
+    bool counter = format->kind == OTLP_SUM && pb_bool(&data.slots[SLOT_MONOTONIC]);
+    enum series_type type = in->delta ? SERIES_UNKNOWN : counter ? SERIES_COUNTER : format->type;
+    bool ok = describe_metric(in, &metric, counter ? OTLP_COUNTER : format->kind, type);
+
+    struct pb_reader points;
+    pb_reader_init(&points, data.encoded);
+    for (struct str point; ok && pb_next_bytes(&points, DATA_POINTS, &point);)
+        ok = ingest_point(in, format, point);
+    return ok;
+}
+
+/* Sets the otel_scope_* labels from a ScopeMetrics message. A scope without a name has none. */
+static bool read_scope_labels(struct ingest *in, const struct message *group)
+{
+    struct arena *a = &in->resource_arena;
+    struct message scope;
+    struct attributes attributes;
+    if (!decode(in, group->slots[SLOT_BODY].bytes, &scope_schema, &scope))
+        return false;
+    if (scope.slots[SLOT_NAME].bytes.n == 0)
+        return true;
+    if (!read_attributes(in, a, scope.encoded, SCOPE_ATTRIBUTES, &attributes) ||
+        !in_batch_spend(&in->batch, attributes.n * COST_ITEM))
+        return false;
+
+    for (size_t i = 0; i < attributes.n; i++) {
+        const struct str parts[] = { STR("otel_scope_"), attributes.v[i].name };
+        struct str name = STR_EMPTY;
+        if (!label_name(in, a, arena_concat(a, parts, ARRAY_LEN(parts)), &name))
+            return false;
+        label_set_put(&in->scope, name, attributes.v[i].value);
+    }
+
+    label_set_put(&in->scope, STR("otel_scope_name"), as_utf8(a, scope.slots[SLOT_NAME].bytes));
+    label_set_put(&in->scope, STR("otel_scope_version"), as_utf8(a, scope.slots[SLOT_TEXT].bytes));
+    label_set_put(&in->scope, STR("otel_scope_schema_url"),
+                  as_utf8(a, group->slots[SLOT_TEXT].bytes));
+    return true;
+}
+
+static bool ingest_scope(struct ingest *in, struct str encoded)
+{
+    struct message group;
+    in->scope.n = 0;
+    return decode(in, encoded, &group_schema, &group) &&
+           (!in->config->promote_scope_metadata || read_scope_labels(in, &group)) &&
+           visit_each(in, encoded, SCOPE_METRICS, ingest_metric);
+}
+
+/* The resource attributes that identify a service. */
+enum { SERVICE_NAMESPACE, SERVICE_NAME, SERVICE_INSTANCE, SERVICE_KEYS };
+static const struct str service_keys[SERVICE_KEYS] = {
+    STR_INIT("service.namespace"),
+    STR_INIT("service.name"),
+    STR_INIT("service.instance.id"),
+};
+
+/* Derives job and instance, and the promoted labels, from the attributes of a resource. */
+static bool read_resource_labels(struct ingest *in, const struct attributes *attributes)
+{
+    const struct otlp_config *c = in->config;
+    struct arena *a = &in->resource_arena;
+    const struct str *service[SERVICE_KEYS] = { 0 };
+    in->promoted.n = in->identity.n = 0;
+
+    for (size_t i = 0; i < attributes->n; i++) {
+        const struct label *attribute = &attributes->v[i];
+        size_t key = str_index(service_keys, SERVICE_KEYS, attribute->name);
+        if (key < SERVICE_KEYS && !service[key])
+            service[key] = &attribute->value;
+
+        struct str name = STR_EMPTY;
+        if (c->promote_all_resource_attributes
+                ? str_list_has(&c->ignore_resource_attributes, attribute->name)
+                : !str_list_has(&c->promote_resource_attributes, attribute->name))
+            continue;
+        if (!label_name(in, a, attribute->name, &name))
+            return false;
+        label_set_put(&in->promoted, name, attribute->value);
+    }
+
+    if (service[SERVICE_NAME] && service[SERVICE_NAMESPACE]) {
+        const struct str parts[] = { *service[SERVICE_NAMESPACE], STR("/"),
+                                     *service[SERVICE_NAME] };
+        label_set_put(&in->identity, STR("job"), arena_concat(a, parts, ARRAY_LEN(parts)));
+    } else if (service[SERVICE_NAME]) {
+        label_set_put(&in->identity, STR("job"), *service[SERVICE_NAME]);
+    }
+    if (service[SERVICE_INSTANCE])
+        label_set_put(&in->identity, STR("instance"), *service[SERVICE_INSTANCE]);
+    return true;
+}
+
+/* Appends samples of 1 to the current series over the time range of the resource. They are half a
+ * lookback interval apart, so that a query finds one at any time. A request often repeats a
+ * resource, and a sample that it has produced already is skipped. */
+static bool append_info_samples(struct ingest *in)
+{
+    int64_t lookback_ms = in->settings->lookback_ms;
+    int64_t step_ms = (lookback_ms > 0 ? lookback_ms : LOOKBACK_DEFAULT_MS) / 2;
+    int64_t least_step_ms = (in->last_ms - in->first_ms - 1) / INFO_INTERVALS_MAX + 1;
+    step_ms = step_ms > least_step_ms ? step_ms : least_step_ms;
+
+    uint64_t key[2] = { labels_nflog_hash(current_labels(in)) };
+    const struct str key_bytes = str_of((const char *)key, sizeof key);
+    in->start_ms = 0;
+    in->stale = false;
+
+    for (int64_t t = in->first_ms; t < in->last_ms + step_ms; t += step_ms) {
+        in->time_ms = t < in->last_ms ? t : in->last_ms;
+        key[1] = (uint64_t)in->time_ms;
+        if (!in_batch_spend(&in->batch, COST_ITEM))
+            return false;
+        if (map_get(&in->info_samples, key_bytes))
+            continue;
+        map_put(&in->info_samples, arena_str(in->arena, key_bytes), in);
+        if (!append_value(in, 1))
+            return false;
+    }
+    return true;
+}
+
+/* Stores the attributes of a resource as the series target_info. Nothing is stored if the resource
+ * has only identifying attributes, or has no job or instance by which queries could join it. */
+static bool store_target_info(struct ingest *in, struct attributes *attributes)
+{
+    size_t descriptive = 0, kept = 0;
+    for (size_t i = 0; i < attributes->n; i++) {
+        bool identifying = str_among(service_keys, SERVICE_KEYS, attributes->v[i].name);
+        descriptive += !identifying;
+        if (!identifying || in->config->keep_identifying_resource_attributes)
+            attributes->v[kept++] = attributes->v[i];
+    }
+    attributes->n = kept;
+    if (descriptive == 0)
+        return true;
+
+    in->name = STR("target_info");
+    in->metadata = (struct series_metadata){ SERIES_GAUGE, STR_EMPTY, STR("Target metadata") };
+    in->described = false;
+    if (!set_labels(in, attributes))
+        return false;
+    label_set_merge(&in->labels, &in->identity, true);
+
+    if (label_set_get(&in->labels, STR("job")).n == 0 &&
+        label_set_get(&in->labels, STR("instance")).n == 0)
+        return true;
+    return begin_series(in, STR_EMPTY) && append_info_samples(in);
+}
+
+static bool ingest_resource(struct ingest *in, struct str encoded)
+{
+    struct message group;
+    struct attributes attributes;
+    arena_reset(&in->resource_arena);
+    in->first_ms = INT64_MAX;
+    in->last_ms = INT64_MIN;
+
+    if (!decode(in, encoded, &group_schema, &group) ||
+        !read_attributes(in, &in->resource_arena, group.slots[SLOT_BODY].bytes, RESOURCE_ATTRIBUTES,
+                         &attributes) ||
+        !read_resource_labels(in, &attributes) ||
+        !visit_each(in, encoded, RESOURCE_SCOPES, ingest_scope))
+        return false;
+
+    bool has_points = in->first_ms <= in->last_ms;
+    return !has_points || store_target_info(in, &attributes);
+}
+
+void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
+                         struct str message, wall_ms now, struct write_answer *out)
+{
+    struct ingest in = { .settings = s, .config = s->config, .arena = a };
+    if (!in_batch_begin(&in.batch, receiver_options_of(r), now, false, a, out))
+        return;
+
+    /* The sets are not cleared, so that a small request touches little of their memory. */
+    struct label_set *const sets[] = { &in.promoted, &in.identity, &in.scope, &in.labels };
+    struct label *space = mem_realloc_array(NULL, ARRAY_LEN(sets) * LABEL_SET_MAX, sizeof *space);
+    for (size_t i = 0; i < ARRAY_LEN(sets); i++)
+        sets[i]->v = space + i * LABEL_SET_MAX;
+    arena_init(&in.resource_arena, ARENA_NO_LIMIT);
+
+    if (!visit_each(&in, message, REQUEST_RESOURCES, ingest_resource))
+        in.batch.partial = false;
+    in_batch_end(&in.batch, a, out);
+    receiver_count(r, out);
+
+    arena_deinit(&in.resource_arena);
+    mem_free(space);
+    map_deinit(&in.info_samples);
+    buf_deinit(&in.text);
+}

@@ -1,0 +1,74 @@
+/* The parts of the OTLP metrics receiver (receive.h). The translation follows "Prometheus and
+ * OpenMetrics Compatibility" in the OpenTelemetry specification. Field numbers are those of
+ * metrics.proto in opentelemetry-proto.
+ *
+ * The functions keep no state and may be called on any thread. */
+#ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_OTLP_INT_H
+#define TOCSIN_LONGTERM_REMOTE_RECEIVE_OTLP_INT_H
+
+#include "base/buf.h"
+#include "base/err.h"
+#include "longterm/remote/remote_config.h"
+#include "model/histogram.h"
+#include "model/labels.h"
+
+/* ---- otlp_names.c ---- */
+
+/* OTLP_COUNTER is a monotonic sum, and OTLP_SUM is any other sum. */
+enum otlp_kind {
+    OTLP_GAUGE,
+    OTLP_SUM,
+    OTLP_COUNTER,
+    OTLP_HISTOGRAM,
+    OTLP_EXPONENTIAL,
+    OTLP_SUMMARY
+};
+
+/* Appends the Prometheus name of a metric to out. `unit` is a UCUM code such as "By/s". Fails with
+ * ERR_INVALID if escaping leaves nothing, or nothing but underscores. */
+MUST_CHECK bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name,
+                                 struct str unit, enum otlp_kind kind, struct err *err);
+
+/* Appends the label name for an attribute key to out. Fails with ERR_INVALID if the key is empty,
+ * or if escaping leaves nothing but underscores. */
+MUST_CHECK bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name,
+                                struct err *err);
+
+/* Appends a UCUM code as words, for metadata: "By/s" becomes "bytes_per_second". */
+void otlp_unit_name(struct buf *out, struct str unit);
+
+/* Returns whether a strategy restricts names to the legacy character set. */
+static inline bool otlp_escapes(enum otlp_translation how)
+{
+    return how == OTLP_UNDERSCORE_WITH_SUFFIXES || how == OTLP_UNDERSCORE_WITHOUT_SUFFIXES;
+}
+
+/* ---- otlp_labels.c ---- */
+
+#define LABEL_SET_MAX 1024
+struct label_set {
+    struct label *v; /* the caller's, LABEL_SET_MAX */
+    size_t n; /* beyond the bound nothing is added: a full set is refused by whoever uses it */
+};
+struct str label_set_get(const struct label_set *s, struct str name); /* empty: none */
+void label_set_put(struct label_set *s, struct str name,
+                   struct str value); /* replaces; an empty value removes */
+void label_set_insert(struct label_set *s, size_t at, struct str name,
+                      struct str value); /* whatever is there */
+void label_set_merge(struct label_set *s, const struct label_set *from, bool replace);
+
+/* ---- otlp_value.c ---- */
+
+/* An AnyValue as a label has it: texts as they are, lists and maps as JSON. Appended. */
+void otlp_value_text(struct buf *out, struct str value);
+
+/* ---- otlp_buckets.c ---- */
+
+/* Converts n consecutive bucket counts, of which the first has index `offset`, to spans and deltas
+ * in the arena. The resolution is halved `down` times, and down must not be negative. If
+ * `exponential` is set, the indexes are moved up by one, because OTLP numbers an exponential bucket
+ * by its lower bound and Prometheus by its upper bound. */
+struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset,
+                             int32_t down, bool exponential);
+
+#endif

@@ -1,0 +1,920 @@
+/* A request is walked in groups of series: first what their labels hash to, then, with the references that are known by that, their
+ * samples. Labels are decoded only of series that are not known, and for messages.
+ *
+ * W1  In a TimeSeries labels stand before the rest. One that has them elsewhere is put in order first (gather).
+ * W2  What a key is made of decides the series: labels as they stand, in 2.0 what they refer to, with the metadata. So a known series
+ *     was valid when it was learned. */
+#include "base/mem.h"
+#include "base/utf8.h"
+#include "base/wire/pb.h"
+#include "base/wire/snappy.h"
+#include "base/wire/varint.h"
+#include "longterm/remote/receive/batch_int.h"
+#include "longterm/remote/receive/metadata_int.h"
+#include "longterm/remote/receive/receiver_int.h"
+#include "longterm/remote/receive/series_cache_int.h"
+#include "longterm/remote/receive/window_int.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define GROUP       64
+#define SPARES_MAX  8
+#define SPARE_BYTES (4u << 20)
+
+struct receiver {
+    struct receiver_options o;
+    struct known_series known;
+    struct refused_window refused;
+    struct lock filling; /* held while refused requests are written. Rank: 0, above the store's */
+    struct lock spares_lock; /* Rank: 1, nothing is taken below it */
+    struct buf spares[SPARES_MAX];
+    size_t spares_count;
+    struct receive_stats {
+        struct counter samples, histograms, exemplars, invalid;
+    } stats;
+};
+
+struct in_series {
+    struct known_item *known;
+    struct str labels; /* 1.0: fields; 2.0: packed references */
+    struct str rest;   /* samples and what else there is; labels between them are passed over */
+    struct str metadata;
+    size_t values, exemplars;
+    bool is_plain; /* all that it has is this sample */
+    int64_t t;
+    double v;
+};
+
+struct request {
+    struct receiver *r;
+    enum write_version version;
+    struct arena *arena;
+    wall_ms now;
+    struct in_batch in;
+    struct label *labels; /* REMOTE_LABELS_MAX */
+    struct str *symbols;
+    uint64_t *hashes; /* of symbols */
+    size_t symbols_count;
+    bool has_families;
+    struct str dropped_label; /* of the replica; empty: none */
+    struct in_series *group;  /* GROUP, n of them in use, and what is known of each */
+    struct known_item *known;
+    size_t n;
+    struct buf key;
+};
+
+static const struct metric_desc metrics[] = {
+    METRIC(COUNTER, struct receive_stats, samples, "tocsin_remote_received_samples_total",
+           "Float samples that the remote write receiver stored."),
+    METRIC(COUNTER, struct receive_stats, histograms, "tocsin_remote_received_histograms_total",
+           "Native histogram samples that the remote write receiver stored."),
+    METRIC(COUNTER, struct receive_stats, exemplars, "tocsin_remote_received_exemplars_total",
+           "Exemplars that the remote write receiver stored."),
+    METRIC(
+        COUNTER, struct receive_stats, invalid,
+        "prometheus_api_remote_write_invalid_labels_samples_total",
+        "Samples that the remote write receiver rejected because their series had invalid labels."),
+};
+
+static bool damaged(struct request *q)
+{
+    q->in.partial = false;
+    return in_batch_problem(&q->in, 400, "proto: illegal wireType or unexpected EOF");
+}
+
+/* ---- labels ---- */
+
+/* Appends the label; false: there are too many. */
+static bool add_label(struct request *q, size_t *n, struct str name, struct str value)
+{
+    if (*n == REMOTE_LABELS_MAX) {
+        in_batch_met_giant(&q->in);
+        (void)in_batch_problem(&q->in, 400, "more than %d labels in one series", REMOTE_LABELS_MAX);
+        return false;
+    }
+    q->labels[(*n)++] = (struct label){ name, value };
+    return true;
+}
+
+static size_t without_label(struct label *v, size_t n, struct str name)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++)
+        if (!str_eq(v[i].name, name))
+            v[kept++] = v[i];
+    return kept;
+}
+
+static bool read_label_v1(struct str message, struct label *l)
+{
+    struct pb_reader pb;
+    struct pb_field f;
+    *l = (struct label){ STR_EMPTY, STR_EMPTY };
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f)) {
+        if (f.type == PB_LEN && f.number == 1)
+            l->name = f.bytes;
+        else if (f.type == PB_LEN && f.number == 2)
+            l->value = f.bytes;
+    }
+    return !pb.failed;
+}
+
+static bool read_labels_v1(struct request *q, struct str fields, size_t *n)
+{
+    struct pb_reader pb;
+    struct label l;
+    pb_reader_init(&pb, fields);
+    for (struct str message; pb_next_bytes(&pb, 1, &message);) {
+        if (!read_label_v1(message, &l))
+            return damaged(q);
+        if (!add_label(q, n, l.name, l.value))
+            return false;
+    }
+    return true;
+}
+
+/* Labels of a series or an exemplar that do not stand together, or references that are not packed, as if they were. */
+static struct str gather(const struct request *q, struct arena *a, struct str message)
+{
+    struct buf b = { 0 };
+    struct pb_reader pb;
+    struct pb_field f;
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f)) {
+        if (f.number != 1)
+            continue;
+        if (q->version == WRITE_V1 && f.type == PB_LEN)
+            pb_write_str(&b, 1, f.bytes);
+        else if (q->version == WRITE_V2 && f.type == PB_LEN)
+            buf_str(&b, f.bytes);
+        else if (q->version == WRITE_V2 && f.type == PB_VARINT)
+            uvarint_write(&b, f.value);
+    }
+    return arena_str_take(a, &b);
+}
+
+/* A reference that is cut ends the list. */
+static bool next_ref(struct str *packed, uint64_t *ref)
+{
+    bool ignored;
+    return pb_packed_varint(packed, ref, &ignored);
+}
+
+/* References as Go prints them: [1 2 3]. */
+static void write_refs(struct buf *b, struct str packed)
+{
+    uint64_t ref;
+    buf_byte(b, '[');
+    while (b->n < 200 && next_ref(&packed, &ref))
+        buf_printf(b, "%s%" PRIu64, b->p[b->n - 1] == '[' ? "" : " ", ref);
+    buf_c(b, packed.n ? " ...]" : "]");
+}
+
+/* What is wrong with a list of references; false: nothing. */
+static bool refs_are_bad(const struct request *q, struct str packed, struct buf *why)
+{
+    uint64_t ref, name = 0;
+    size_t n = 0;
+    struct str rest = packed;
+    while (next_ref(&rest, &ref))
+        n++;
+    if (n % 2) {
+        buf_printf(why, "invalid labelRefs length %zu", n);
+        return true;
+    }
+    for (size_t i = 0; next_ref(&packed, &ref); i++) {
+        if (i % 2 && (name >= q->symbols_count || ref >= q->symbols_count)) {
+            buf_printf(why,
+                       "labelRefs %" PRIu64 " (name) = %" PRIu64
+                       " (value) outside of symbols table (size %zu)",
+                       name, ref, q->symbols_count);
+            return true;
+        }
+        name = ref;
+    }
+    return false;
+}
+
+static bool read_labels_v2(struct request *q, struct str packed, size_t *n)
+{
+    uint64_t name, value;
+    while (next_ref(&packed, &name) && next_ref(&packed, &value))
+        if (!add_label(q, n, q->symbols[name], q->symbols[value]))
+            return false;
+    return true;
+}
+
+/* ---- metadata of 2.0 ---- */
+
+struct metadata_refs {
+    uint64_t type, help, unit;
+};
+static struct metadata_refs read_metadata(struct str message)
+{
+    struct metadata_refs m = { 0 };
+    struct pb_reader pb;
+    struct pb_field f;
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f)) {
+        m.type = f.number == 1 ? f.value : m.type;
+        m.help = f.number == 3 ? f.value : m.help;
+        m.unit = f.number == 4 ? f.value : m.unit;
+    }
+    return m;
+}
+
+static struct series_metadata metadata_of(const struct request *q, const struct in_series *s)
+{
+    struct metadata_refs m = read_metadata(s->metadata);
+    if (s->metadata.n == 0)
+        return (struct series_metadata){ .help = STR_EMPTY, .unit = STR_EMPTY };
+    return (struct series_metadata){ .type = m.type <= SERIES_STATESET ? (enum series_type)m.type
+                                                                       : SERIES_UNKNOWN,
+                                     .help = q->symbols[m.help],
+                                     .unit = q->symbols[m.unit] };
+}
+
+static void add_type_and_unit(struct request *q, const struct in_series *s, size_t *n)
+{
+    struct series_metadata m = metadata_of(q, s);
+    if (!q->r->o.type_and_unit || (m.type == SERIES_UNKNOWN && m.unit.n == 0) ||
+        *n + 2 > REMOTE_LABELS_MAX)
+        return;
+    *n = without_label(q->labels, *n, STR("__type__"));
+    *n = without_label(q->labels, *n, STR("__unit__"));
+    if (m.type != SERIES_UNKNOWN)
+        q->labels[(*n)++] = (struct label){ STR("__type__"), series_type_text(m.type) };
+    if (m.unit.n)
+        q->labels[(*n)++] = (struct label){ STR("__unit__"), m.unit };
+}
+
+/* ---- what a series is ---- */
+
+static struct str repeated_name(const struct label *v, size_t n)
+{
+    for (size_t i = 1; i < n; i++) /* sorted */
+        if (str_eq(v[i].name, v[i - 1].name))
+            return v[i].name;
+    return STR_EMPTY;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return str_cmp(((const struct label *)a)->name, ((const struct label *)b)->name);
+}
+
+static void sort(struct label *v, size_t n)
+{
+    size_t i = 1;
+    while (i < n && by_name(&v[i - 1], &v[i]) <= 0) /* senders sort */
+        i++;
+    if (i < n)
+        qsort(v, n, sizeof *v, by_name);
+}
+
+/* Its labels in q->labels. False: it has none that are right, which is said or counted. */
+static bool read_labels(struct request *q, const struct in_series *s, struct labels *out)
+{
+    size_t n = 0, kept = 0;
+    if (!(q->version == WRITE_V1 ? read_labels_v1(q, s->labels, &n)
+                                 : read_labels_v2(q, s->labels, &n)))
+        return false;
+    if (q->version == WRITE_V2)
+        add_type_and_unit(q, s, &n);
+    if (q->dropped_label.n)
+        n = without_label(q->labels, n, q->dropped_label);
+    if (!in_batch_spend_labels(&q->in, (struct labels){ q->labels, n }))
+        return false;
+    sort(q->labels, n);
+    struct str twice = repeated_name(q->labels, n);
+    *out = (struct labels){ q->labels, n };
+    bool valid = series_labels_valid(*out);
+    if (valid && twice.n == 0) {
+        for (size_t i = 0; i < n; i++)
+            if (q->labels[i].value.n)
+                q->labels[kept++] = q->labels[i];
+        out->n = kept;
+        return true;
+    }
+    counter_add_shared(&q->r->stats.invalid, s->values);
+    if (q->version == WRITE_V2) {
+        struct str text = in_batch_show(&q->in, *out);
+        if (!valid)
+            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s",
+                                   STR_ARG(text));
+        else
+            (void)in_batch_problem(&q->in, 400,
+                                   "invalid labels for series, labels %.*s, duplicated label %.*s",
+                                   STR_ARG(text), STR_ARG(twice));
+    }
+    return false;
+}
+
+/* ---- values ---- */
+
+struct taking {
+    struct request *q;
+    struct in_series *s;
+    struct labels labels; /* n 0: not decoded yet */
+};
+
+/* False: the series has none that are right. */
+static bool need_labels(struct taking *t)
+{
+    return t->labels.n > 0 || read_labels(t->q, t->s, &t->labels);
+}
+
+static bool refused(struct taking *t, enum append_status status)
+{
+    return need_labels(t) && in_batch_refused(&t->q->in, status, t->labels);
+}
+
+static bool append_float(struct taking *t, int64_t start, int64_t at, double value)
+{
+    struct in_batch *in = &t->q->in;
+    struct known_item *k = t->s->known;
+    enum append_status status =
+        in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
+    if (status == APPEND_UNKNOWN_SERIES &&
+        t->labels.n == 0) { /* the store has dropped it meanwhile */
+        if (!need_labels(t))
+            return false;
+        k->ref = 0;
+        k->is_new = true;
+        status = in_batch_sample(in, &k->ref, &t->labels, start, at, value);
+    }
+    return status == APPEND_OK || refused(t, status);
+}
+
+static bool take_sample(struct taking *t, struct str message)
+{
+    struct pb_reader pb;
+    struct pb_field f;
+    double value = 0;
+    int64_t at = 0, start = 0;
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f)) {
+        if (f.number == 1 && f.type == PB_I64)
+            value = pb_f64(&f);
+        else if (f.number == 2 && f.type == PB_VARINT)
+            at = pb_i64(&f);
+        else if (f.number == 3 && f.type == PB_VARINT)
+            start = pb_i64(&f);
+    }
+    if (pb.failed)
+        return damaged(t->q);
+    return append_float(t, start, at, value);
+}
+
+static bool take_histogram(struct taking *t, struct str message)
+{
+    struct in_batch *in = &t->q->in;
+    struct histogram_message m;
+    struct err err = { 0 };
+    if (!need_labels(t))
+        return false;
+    arena_reset(&in->scratch);
+    if (!histogram_message_read(&in->scratch, message, &m, &err)) {
+        if (err.code != ERR_LIMIT)
+            return damaged(t->q);
+        in_batch_met_giant(in);
+        return in_batch_problem(in, 400, "%s", err.text);
+    }
+    struct known_item *k = t->s->known;
+    const series_ref before = k->ref;
+    enum append_status status = in_batch_histogram(in, &k->ref, &t->labels, &m);
+    k->is_new |= k->ref != before; /* the store had dropped it */
+    return status == APPEND_OK || refused(t, status);
+}
+
+/* Labels of an exemplar; false: they are no labels. */
+static bool exemplar_labels(struct taking *t, struct str message, struct label *v, size_t *n,
+                            struct buf *why)
+{
+    struct request *q = t->q;
+    struct pb_reader pb;
+    struct pb_field f;
+    uint64_t name, value;
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f))
+        if (q->version == WRITE_V1 && f.number == 1 && f.type == PB_LEN &&
+            (*n == REMOTE_LABELS_MAX / 8 || !read_label_v1(f.bytes, &v[(*n)++])))
+            return false;
+    if (pb.failed || q->version == WRITE_V1)
+        return !pb.failed;
+    arena_reset(&q->in.scratch);
+    struct str refs = gather(q, &q->in.scratch, message);
+    if (refs_are_bad(q, refs, why))
+        return false;
+    while (*n < REMOTE_LABELS_MAX / 8 && next_ref(&refs, &name) && next_ref(&refs, &value))
+        v[(*n)++] = (struct label){ q->symbols[name], q->symbols[value] };
+    return true;
+}
+
+/* What the store refuses of exemplars is no reason to repeat them: only those out of order are told, and only in 2.0. */
+static bool take_exemplar(struct taking *t, struct str message)
+{
+    struct request *q = t->q;
+    struct label labels[REMOTE_LABELS_MAX / 8];
+    struct exemplar e = { .has_t = true };
+    struct buf why = { 0 };
+    struct pb_reader pb;
+    struct pb_field f;
+    size_t n = 0;
+    if (!need_labels(t) || !in_batch_spend_exemplar(&q->in, t->labels))
+        return false;
+    if (!exemplar_labels(t, message, labels, &n, &why)) {
+        bool go_on = true;
+        if (why.n) {
+            struct str text = in_batch_show(&q->in, t->labels);
+            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s",
+                                     STR_ARG(text), STR_ARG(buf_view(&why)));
+        }
+        buf_deinit(&why);
+        return go_on;
+    }
+    pb_reader_init(&pb, message);
+    while (pb_next(&pb, &f)) {
+        if (f.number == 2 && f.type == PB_I64)
+            e.value = pb_f64(&f);
+        else if (f.number == 3 && f.type == PB_VARINT)
+            e.t = pb_i64(&f);
+    }
+    if (!in_batch_spend_labels(&q->in, (struct labels){ labels, n }))
+        return false;
+    e.labels = labels_normalize(labels, n);
+    enum append_status status = e.t > q->in.latest
+                                    ? APPEND_OUT_OF_BOUNDS
+                                    : append_exemplar(q->in.appender, t->s->known->ref, &e);
+    q->in.written[WRITE_EXEMPLARS] += status == APPEND_OK;
+    return q->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER || refused(t, status);
+}
+
+/* A series that came without a sample: its exemplars belong to one that is there already. */
+static bool find_alone(struct taking *t)
+{
+    if (!need_labels(t))
+        return false;
+    t->s->known->ref = append_find(t->q->in.appender, &t->labels);
+    if (t->q->version == WRITE_V1 || (t->s->exemplars && t->s->known->ref))
+        return t->s->known->ref != 0;
+    struct str text = in_batch_show(&t->q->in, t->labels);
+    (void)in_batch_problem(
+        &t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s",
+        STR_ARG(text));
+    return false;
+}
+
+static void keep_metadata(struct taking *t)
+{
+    const struct series_metadata m = metadata_of(t->q, t->s);
+    if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) &&
+        utf8_valid(m.help) && utf8_valid(m.unit))
+        append_metadata(t->q->in.appender, t->s->known->ref, &m);
+}
+
+static void take_series(struct request *q, struct in_series *s)
+{
+    const uint32_t histograms = q->version == WRITE_V1 ? 4 : 3,
+                   exemplars = q->version == WRITE_V1 ? 3 : 4;
+    struct taking t = { .q = q, .s = s };
+    struct pb_reader pb;
+    struct pb_field f;
+    s->known->is_new = s->known->ref == 0;
+    if (s->known->is_new && !need_labels(&t))
+        return;
+    if (s->is_plain) {
+        (void)append_float(&t, 0, s->t, s->v);
+        return;
+    }
+    if (s->values == 0 && !find_alone(&t))
+        return;
+    pb_reader_init(&pb, s->rest);
+    while (pb_next(&pb, &f))
+        if (f.type == PB_LEN && ((f.number == 2 && !take_sample(&t, f.bytes)) ||
+                                 (f.number == histograms && !take_histogram(&t, f.bytes))))
+            return;
+    if (s->known->ref == 0) /* its values were refused before the store had looked for it */
+        s->known->ref = append_find(q->in.appender, &t.labels);
+    if (s->known->is_new && q->version == WRITE_V2)
+        keep_metadata(&t);
+    if (s->exemplars == 0)
+        return;
+    pb_reader_init(&pb, s->rest);
+    while (s->known->ref && pb_next(&pb, &f))
+        if (f.type == PB_LEN && f.number == exemplars && !take_exemplar(&t, f.bytes))
+            return;
+}
+
+/* ---- groups ---- */
+
+static void hash_key(const struct request *q, struct in_series *s, struct str what)
+{
+    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0)
+                                                       : 0); /* the same labels, another series */
+    s->known->key = (struct known_key){ str_hash(what, seed), str_hash(what, ~seed) };
+}
+
+/* References that mean nothing: said, and the series is left out. */
+static void tell_refs(struct request *q, const struct in_series *s, struct metadata_refs m)
+{
+    struct buf refs = { 0 }, why = { 0 };
+    bool help = m.help >= q->symbols_count;
+    write_refs(&refs, s->labels);
+    if (refs_are_bad(q, s->labels, &why)) {
+        counter_add_shared(&q->r->stats.invalid, s->values);
+        (void)in_batch_problem(&q->in, 400, "parsing labels for series %.*s: %.*s",
+                               STR_ARG(buf_view(&refs)), STR_ARG(buf_view(&why)));
+    } else {
+        (void)in_batch_problem(&q->in, 400,
+                               "parsing metadata for series %.*s: metadata %s %" PRIu64
+                               " outside of symbols table (size %zu)",
+                               STR_ARG(buf_view(&refs)), help ? "help_ref" : "unit_ref",
+                               help ? m.help : m.unit, q->symbols_count);
+    }
+    buf_deinit(&refs);
+    buf_deinit(&why);
+}
+
+/* The key is made of what the references mean, which is what stays from request to request. */
+static bool hash_refs(struct request *q, struct in_series *s)
+{
+    const struct metadata_refs m = read_metadata(s->metadata);
+    struct str packed = s->labels;
+    uint64_t ref;
+    bool failed = false, known = true;
+    size_t n = 0;
+    buf_reset(&q->key);
+    for (; known && pb_packed_varint(&packed, &ref, &failed); n++) {
+        known = ref < q->symbols_count;
+        if (known)
+            buf_append(&q->key, &q->hashes[ref], sizeof *q->hashes);
+    }
+    if (!known || failed || n % 2 ||
+        (s->metadata.n && (m.help >= q->symbols_count || m.unit >= q->symbols_count))) {
+        tell_refs(q, s, m);
+        return false;
+    }
+    if (s->metadata.n) {
+        buf_append(&q->key, &m.type, sizeof m.type);
+        buf_append(&q->key, &q->hashes[m.help], sizeof *q->hashes);
+        buf_append(&q->key, &q->hashes[m.unit], sizeof *q->hashes);
+    }
+    hash_key(q, s, buf_view(&q->key));
+    return true;
+}
+
+/* How many bytes at the front of a TimeSeries of 1.0 are labels of less than 128 bytes: most of what a request has. */
+static size_t short_labels(struct str message)
+{
+    const uint8_t *p = (const uint8_t *)message.p;
+    size_t at = 0;
+    while (at + 2 <= message.n && p[at] == (1 << 3 | PB_LEN) && p[at + 1] < 0x80 &&
+           at + 2 + p[at + 1] <= message.n)
+        at += 2 + (size_t)p[at + 1];
+    return at;
+}
+
+/* Whether the rest is one Sample as senders write it: the value unless that is 0, then the time. */
+static bool read_plain(struct in_series *s)
+{
+    const uint8_t *p = (const uint8_t *)s->rest.p;
+    size_t n = s->rest.n, at = 2;
+    uint64_t t = 0;
+    if (n < 4 || n >= 0x80 || p[0] != (2 << 3 | PB_LEN) || p[1] != n - 2)
+        return false;
+    s->v = 0;
+    if (p[at] == (1 << 3 | PB_I64) && n >= at + 9 + 2) {
+        s->v = f64_from_bits(get_le64(p + at + 1));
+        at += 9;
+    }
+    if (p[at++] != (2 << 3 | PB_VARINT) ||
+        uvarint_read(str_of(s->rest.p + at, n - at), &t) != n - at)
+        return false;
+    s->t = (int64_t)t;
+    s->values = 1;
+    return true;
+}
+
+/* Looks over a TimeSeries: where its parts are, how many. */
+static bool split(struct request *q, struct str message, struct in_series *s)
+{
+    const uint32_t exemplars = q->version == WRITE_V1 ? 3 : 4;
+    bool scattered = false;
+    struct pb_reader pb;
+    struct pb_field f;
+    size_t passed = q->version == WRITE_V1 ? short_labels(message) : 0;
+    s->labels = str_of(message.p, passed);
+    s->rest = str_of(message.p + passed, message.n - passed);
+    s->metadata = STR_EMPTY;
+    s->values = s->exemplars = 0;
+    s->is_plain = read_plain(s);
+    if (s->is_plain)
+        return true;
+    pb_reader_init(&pb, s->rest);
+    while (pb_next(&pb, &f)) {
+        if (f.number == 1) {
+            scattered = scattered || s->values + s->exemplars || f.type != PB_LEN ||
+                        (q->version == WRITE_V2 && s->labels.n);
+            s->labels = q->version == WRITE_V1 ? str_of(message.p, (size_t)(pb.rest.p - message.p))
+                                               : f.bytes;
+            s->rest = pb.rest;
+        } else if (f.number == 5 && q->version == WRITE_V2) {
+            s->metadata = f.bytes;
+        } else if (f.type == PB_LEN) {
+            s->exemplars += f.number == exemplars;
+            s->values += f.number != exemplars && f.number <= 4;
+        }
+    }
+    if (pb.failed)
+        return damaged(q);
+    if (scattered) {
+        s->labels = gather(q, q->arena, message);
+        s->rest = message;
+    }
+    return true;
+}
+
+static void take_group(struct request *q)
+{
+    known_series_find(&q->r->known, q->known, q->n, q->now);
+    for (size_t i = 0; i < q->n && (q->in.status == 0 || q->in.partial); i++)
+        take_series(q, &q->group[i]);
+    known_series_learn(&q->r->known, q->known, q->n);
+    q->n = 0;
+}
+
+static void add_series(struct request *q, struct str message)
+{
+    struct in_series *s = &q->group[q->n];
+    s->known = &q->known[q->n];
+    if (!in_batch_spend(&q->in, COST_ITEM) || !split(q, message, s))
+        return;
+    if (q->version == WRITE_V1)
+        hash_key(q, s, s->labels);
+    else if (!hash_refs(q, s))
+        return;
+    if (++q->n == GROUP)
+        take_group(q);
+}
+
+/* ---- pairs ---- */
+
+/* All that the request has, as if it had been written. */
+static void count_all(struct request *q, struct str message, struct write_answer *out)
+{
+    const uint32_t series = q->version == WRITE_V1 ? 1 : 5,
+                   histograms = q->version == WRITE_V1 ? 4 : 3;
+    struct pb_reader pb, one;
+    struct pb_field f;
+    pb_reader_init(&pb, message);
+    for (struct str bytes; pb_next_bytes(&pb, series, &bytes);) {
+        pb_reader_init(&one, bytes);
+        while (pb_next(&one, &f)) {
+            if (f.number < 2 || f.number > 4 || f.type != PB_LEN)
+                continue;
+            enum write_kind kind = f.number == 2            ? WRITE_SAMPLES
+                                   : f.number == histograms ? WRITE_HISTOGRAMS
+                                                            : WRITE_EXEMPLARS;
+            out->written[kind]++;
+        }
+    }
+}
+
+static void prepare(struct request *q, struct str message);
+static void write_all(struct request *q, struct str message, struct write_answer *out);
+
+/* What a replica sent while it was refused, now that it is elected: where the other one has samples, those stay. Every request that is
+ * taken comes by here: another node may have elected it, and its other shards must not overtake what is being filled in. */
+static void fill_gap(struct request *now, struct str cluster, struct str replica)
+{
+    lock_take(&now->r->filling);
+    struct kept_request *k = refused_window_take(&now->r->refused, cluster, replica, now->now);
+    while (k) {
+        struct kept_request *next = k->next;
+        struct request q = {
+            .r = now->r, .version = k->version, .now = now->now, .dropped_label = now->dropped_label
+        };
+        struct write_answer out;
+        struct arena a;
+        struct buf message = { 0 };
+        struct err err = { 0 };
+        arena_init(&a, ARENA_NO_LIMIT);
+        q.arena = &a;
+        if (snappy_decode(k->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
+            in_batch_begin(&q.in, &q.r->o, q.now, true, &a, &out)) {
+            q.in.appender->options.discard_out_of_order = true;
+            prepare(&q, buf_view(&message));
+            write_all(&q, buf_view(&message), &out);
+        }
+        buf_deinit(&message);
+        arena_deinit(&a);
+        kept_request_free(k);
+        k = next;
+    }
+    lock_give(&now->r->filling);
+}
+
+/* The value of a label of a series that is not checked: what is wrong with it is said later. Empty: it has none. */
+static struct str label_of(const struct request *q, const struct in_series *s, struct str name)
+{
+    struct str packed = s->labels;
+    struct pb_reader pb;
+    struct str label;
+    struct label l;
+    uint64_t key, value;
+    pb_reader_init(&pb, s->labels);
+    while (q->version == WRITE_V1 && pb_next_bytes(&pb, 1, &label))
+        if (read_label_v1(label, &l) && str_eq(l.name, name))
+            return l.value;
+    while (q->version == WRITE_V2 && next_ref(&packed, &key) && next_ref(&packed, &value))
+        if (key < q->symbols_count && value < q->symbols_count && str_eq(q->symbols[key], name))
+            return q->symbols[value];
+    return STR_EMPTY;
+}
+
+static bool next_series(struct request *q, struct pb_reader *pb, struct in_series *s)
+{
+    struct str message;
+    return pb_next_bytes(pb, q->version == WRITE_V1 ? 1 : 5, &message) && split(q, message, s);
+}
+
+/* A sender gives its external labels to all series. Those of targets never begin with two underscores. */
+static bool is_external(struct request *q, struct pb_reader others, struct str name)
+{
+    struct in_series s;
+    if (str_starts(name, STR("__")))
+        return true;
+    while (next_series(q, &others, &s))
+        if (label_of(q, &s, name).n == 0)
+            return false;
+    return true;
+}
+
+/* Whether the request is to be kept: the first series speaks for all. */
+static bool is_elected(struct request *q, struct str message, struct write_answer *out)
+{
+    const struct receiver_options *o = &q->r->o;
+    struct write_verdict verdict = { 0 };
+    struct in_series first;
+    struct pb_reader pb;
+    pb_reader_init(&pb, message);
+    if (!o->elect || !next_series(q, &pb, &first))
+        return true;
+    struct str cluster = label_of(q, &first, o->cluster_label), replica = STR_EMPTY,
+               name = STR_EMPTY;
+    for (size_t i = 0; replica.n == 0 && i < o->replica_labels.n; i++) {
+        name = o->replica_labels.v[i];
+        replica = label_of(q, &first, name);
+    }
+    if (cluster.n == 0 || replica.n == 0 || !is_external(q, pb, name))
+        return true;
+    q->dropped_label = name;
+    bool taken = o->elect(o->elect_arg, cluster, replica, q->now, &verdict);
+    if (taken && o->refused_keep_ms)
+        fill_gap(q, cluster, replica);
+    if (taken) {
+        q->in.partial |=
+            q->in.status ==
+            0; /* as Mimir: what overlaps with the replica before is no reason to lose the rest */
+        return true;
+    }
+    out->status = verdict.status;
+    out->text = arena_str(q->arena, err_text(&verdict.text));
+    if (verdict.status == 202)
+        count_all(q, message, out);
+    if (verdict.status == 202 && o->refused_keep_ms)
+        refused_window_add(&q->r->refused, cluster, replica, q->version, message, q->now);
+    return false;
+}
+
+/* ---- requests ---- */
+
+static void read_symbols(struct request *q, struct str message)
+{
+    struct pb_reader pb;
+    size_t n = pb_count(message, 4);
+    if (!in_batch_spend(&q->in, n * COST_ITEM))
+        return;
+    q->symbols = arena_alloc_array(q->arena, n, sizeof *q->symbols);
+    q->hashes = arena_alloc_array(q->arena, n, sizeof *q->hashes);
+    pb_reader_init(&pb, message);
+    for (struct str text; pb_next_bytes(&pb, 4, &text); q->symbols_count++) {
+        q->symbols[q->symbols_count] = text;
+        q->hashes[q->symbols_count] = str_hash(text, q->r->o.seed);
+    }
+}
+
+static void prepare(struct request *q, struct str message)
+{
+    q->in.skips_giants = true;
+    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX,
+                                  sizeof *q->labels); /* not zeroed: mostly not used at all */
+    q->group = arena_alloc_array(q->arena, GROUP, sizeof *q->group);
+    q->known = arena_alloc_array(q->arena, GROUP, sizeof *q->known);
+    if (q->version == WRITE_V2)
+        read_symbols(q, message);
+}
+
+/* The request's series into its batch, which ends. */
+static void write_all(struct request *q, struct str message, struct write_answer *out)
+{
+    const uint32_t series = q->version == WRITE_V1 ? 1 : 5;
+    struct pb_reader pb;
+    struct pb_field f;
+    pb_reader_init(&pb, message);
+    while ((q->in.status == 0 || q->in.partial) && pb_next(&pb, &f)) {
+        if (f.number == series && f.type == PB_LEN)
+            add_series(q, f.bytes);
+        q->has_families |= f.number == 3;
+    }
+    if (pb.failed)
+        (void)damaged(q);
+    take_group(q);
+    buf_deinit(&q->key);
+    mem_free(q->labels);
+    in_batch_end(&q->in, q->arena, out);
+    receiver_count(q->r, out);
+}
+
+void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
+                    struct str message, wall_ms now, struct write_answer *out)
+{
+    struct request q = { .r = r, .version = version, .arena = a, .now = now };
+    struct write_answer nothing;
+    if (!in_batch_begin(&q.in, &r->o, now, version == WRITE_V2, a, out))
+        return;
+    prepare(&q, message);
+    if (is_elected(&q, message, out)) {
+        write_all(&q, message, out);
+        if (version == WRITE_V1 && q.has_families && out->status == 204)
+            keep_families(a, message, r->o.storage, now);
+        return;
+    }
+    mem_free(q.labels);
+    q.in.status = out->status;
+    q.in.partial = false;
+    in_batch_end(&q.in, a, &nothing);
+}
+
+struct buf receiver_lend(struct receiver *r)
+{
+    lock_take(&r->spares_lock);
+    struct buf b = r->spares_count ? r->spares[--r->spares_count] : (struct buf){ 0 };
+    lock_give(&r->spares_lock);
+    return b;
+}
+
+void receiver_take_back(struct receiver *r, struct buf *b)
+{
+    buf_reset(b);
+    lock_take(&r->spares_lock);
+    if (r->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
+        r->spares[r->spares_count++] = *b;
+        *b = (struct buf){ 0 };
+    }
+    lock_give(&r->spares_lock);
+    buf_deinit(b);
+}
+
+/* ---- life ---- */
+
+const struct receiver_options *receiver_options_of(const struct receiver *r)
+{
+    return &r->o;
+}
+
+void receiver_count(struct receiver *r, const struct write_answer *a)
+{
+    counter_add_shared(&r->stats.samples, a->written[WRITE_SAMPLES]);
+    counter_add_shared(&r->stats.histograms, a->written[WRITE_HISTOGRAMS]);
+    counter_add_shared(&r->stats.exemplars, a->written[WRITE_EXEMPLARS]);
+}
+
+struct receiver *receiver_new(const struct receiver_options *o)
+{
+    struct receiver *r = MEM_NEW(struct receiver);
+    r->o = *o;
+    lock_init(&r->spares_lock);
+    lock_init(&r->filling);
+    known_series_init(&r->known);
+    refused_window_init(&r->refused, o->refused_keep_ms);
+    if (o->registry)
+        metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
+    return r;
+}
+
+void receiver_free(struct receiver *r)
+{
+    if (!r)
+        return;
+    while (r->spares_count)
+        buf_deinit(&r->spares[--r->spares_count]);
+    lock_deinit(&r->spares_lock);
+    lock_deinit(&r->filling);
+    known_series_deinit(&r->known);
+    refused_window_deinit(&r->refused);
+    mem_free(r);
+}

@@ -1,0 +1,46 @@
+/* Constants are upstream's. */
+#include "longterm/remote/send/sharding_int.h"
+
+#include "base/compiler.h"
+
+#include <math.h>
+
+#define WEIGHT         0.2
+#define CATCH_UP       0.05 /* of what is behind, a second */
+#define TOLERANCE      0.3
+#define FEWER_BEHIND_S 10 /* who is further behind keeps what he has */
+
+void moving_rate_look(struct moving_rate *r)
+{
+    double now = r->events * 1000 / SHARDING_LOOK_MS;
+    if (r->begun)
+        r->rate += WEIGHT * (now - r->rate);
+    else if (r->events > 0)
+        r->rate = now;
+    r->begun = r->begun || r->events > 0;
+    r->events = 0;
+}
+
+/* Returns the number of concurrent requests that the input needs, as a fraction. By Little's law,
+ * v->busy requests are in flight on average at the present throughput. That number is scaled to
+ * the input rate, and raised so that a part of the backlog is sent each second as well. */
+static double required_concurrency(const struct sharding_view *v)
+{
+    double throughput = v->sent + v->dropped;
+    return v->busy * (v->in / throughput) * (1 + CATCH_UP * v->behind_s);
+}
+
+size_t sharding_choose(const struct sharding_view *v, double *wanted)
+{
+    if (v->sent <= 0)
+        return v->shards;
+    *wanted = required_concurrency(v);
+
+    /* Resharding interrupts sending, so the count stays as it is within a band around its present
+     * value. The band reaches down to zero while there is a backlog. */
+    double target = ceil(*wanted), present = (double)v->shards;
+    double band_low = v->behind_s > FEWER_BEHIND_S ? 0 : present * (1 - TOLERANCE);
+    if (target >= band_low && target <= present * (1 + TOLERANCE))
+        return v->shards;
+    return (size_t)fmin(fmax(target, (double)v->min), (double)v->max);
+}

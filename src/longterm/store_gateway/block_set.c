@@ -1,0 +1,61 @@
+#include "longterm/store_gateway/block_set.h"
+
+#include "base/mem.h"
+
+#include <stdbool.h>
+
+/* Coarse ones first, then by time. */
+static int order(const void *x, const void *y)
+{
+    const struct known_block *a = x, *b = y;
+    if (a->resolution_ms != b->resolution_ms)
+        return a->resolution_ms > b->resolution_ms ? -1 : 1;
+    if (a->mint != b->mint)
+        return a->mint < b->mint ? -1 : 1;
+    return a->maxt < b->maxt ? -1 : a->maxt > b->maxt;
+}
+
+void choose_sort(struct known_block *v, size_t n)
+{
+    mem_sort(v, n, sizeof *v, order);
+}
+
+struct choice {
+    const struct known_block **v;
+    size_t n;
+};
+
+/* Adds a block unless it has been chosen already. */
+static void take(struct choice *c, const struct known_block *b)
+{
+    for (size_t i = 0; i < c->n; i++)
+        if (c->v[i] == b)
+            return;
+    c->v[c->n++] = b;
+}
+
+/* Sweeps over the time range. At each instant, the blocks of the coarsest permitted resolution
+ * that contain it are chosen. The sweep then jumps to the next instant at which that set can
+ * change: where one of those blocks ends, or where a block that is at least as coarse starts. */
+size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt,
+                     int64_t max_ms, const struct known_block **out)
+{
+    struct choice chosen = { out, 0 };
+
+    for (int64_t t = mint, next; t <= maxt && t < INT64_MAX; t = next) {
+        int64_t finest_ms = INT64_MIN; /* finer blocks are hidden at t */
+        next = INT64_MAX;
+
+        for (const struct known_block *b = v; b < v + n && b->resolution_ms >= finest_ms; b++) {
+            if (b->resolution_ms > max_ms || b->maxt <= t)
+                continue;
+            int64_t boundary = b->mint > t ? b->mint : b->maxt;
+            next = boundary < next ? boundary : next;
+            if (b->mint <= t) {
+                take(&chosen, b);
+                finest_ms = b->resolution_ms;
+            }
+        }
+    }
+    return chosen.n;
+}

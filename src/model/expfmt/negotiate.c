@@ -1,0 +1,111 @@
+/* Which format a client gets (prometheus/common expfmt.Negotiate). The header is cut at commas, each range at
+ * semicolons; the ranges are looked at by falling q, and the first that names a format we write wins. An escaping
+ * named by a range that is passed over still counts, as it does upstream. */
+#include "model/expfmt/write.h"
+
+#include "base/num.h"
+
+enum { RANGES_MAX = 32 };
+
+static const struct str escaping_names[EXPFMT_ESCAPINGS] = {
+    [EXPFMT_UNDERSCORES] = STR_INIT("underscores"),
+    [EXPFMT_UTF8] = STR_INIT("allow-utf-8"),
+    [EXPFMT_DOTS] = STR_INIT("dots"),
+    [EXPFMT_VALUES] = STR_INIT("values"),
+};
+
+#define CONTENT_TYPES(head)                                                                        \
+    {                                                                                              \
+        [EXPFMT_UNDERSCORES] = STR_INIT(head "; escaping=underscores"),                            \
+        [EXPFMT_UTF8] = STR_INIT(head "; escaping=allow-utf-8"),                                   \
+        [EXPFMT_DOTS] = STR_INIT(head "; escaping=dots"),                                          \
+        [EXPFMT_VALUES] = STR_INIT(head "; escaping=values"),                                      \
+    }
+
+static const struct format_row {
+    struct str type, version;
+    struct str content_types[EXPFMT_ESCAPINGS];
+} formats[] = {
+    [EXPFMT_TEXT_0_0_4] = { STR_INIT("text/plain"), STR_INIT("0.0.4"),
+                            CONTENT_TYPES("text/plain; version=0.0.4; charset=utf-8") },
+    [EXPFMT_PROTOBUF] = { STR_INIT("application/vnd.google.protobuf"), STR_INIT("delimited"),
+                          CONTENT_TYPES("application/vnd.google.protobuf; "
+                                        "proto=io.prometheus.client.MetricFamily; "
+                                        "encoding=delimited") },
+};
+
+struct range {
+    struct str type, version, escaping;
+    double q;
+};
+
+static struct range read_range(struct str text)
+{
+    struct range r = { .version = STR_EMPTY, .escaping = STR_EMPTY, .q = 1 };
+    struct str part;
+    (void)str_split(&text, ';', &part);
+    r.type = str_trim(part);
+    while (str_split(&text, ';', &part)) {
+        struct str name, value = part;
+        (void)str_split(&value, '=', &name);
+        name = str_trim(name);
+        value = str_trim_set(str_trim(value), STR("\""));
+        if (str_eq_nocase(name, STR("version")) || str_eq_nocase(name, STR("encoding")))
+            r.version = value;
+        else if (str_eq_nocase(name, STR("escaping")))
+            r.escaping = value;
+        else if (str_eq_nocase(name, STR("q")) && !num_parse_f64(value, &r.q, NULL))
+            r.q = 1;
+    }
+    return r;
+}
+
+/* By falling q, equal ones in the header's order. */
+static size_t read_ranges(struct str accept, struct range v[RANGES_MAX])
+{
+    struct str part;
+    size_t n = 0;
+    while (n < RANGES_MAX && str_split(&accept, ',', &part)) {
+        struct range r = read_range(part);
+        size_t at = n++;
+        for (; at > 0 && v[at - 1].q < r.q; at--)
+            v[at] = v[at - 1];
+        v[at] = r;
+    }
+    return n;
+}
+
+static bool fits(const struct range *r, enum expfmt_format format)
+{
+    return str_eq_nocase(r->type, formats[format].type) &&
+           (str_eq(r->version, formats[format].version) ||
+            (r->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
+}
+
+static struct expfmt_choice choose(struct str accept, unsigned among)
+{
+    struct range ranges[RANGES_MAX];
+    size_t n = read_ranges(accept, ranges);
+    enum expfmt_escaping escaping = EXPFMT_UNDERSCORES;
+    for (size_t i = 0; i < n; i++) {
+        for (size_t e = 0; e < EXPFMT_ESCAPINGS; e++)
+            if (str_eq(ranges[i].escaping, escaping_names[e]))
+                escaping = (enum expfmt_escaping)e;
+        for (size_t f = 0; f < ARRAY_LEN(formats); f++)
+            if ((among & 1u << f) && fits(&ranges[i], (enum expfmt_format)f))
+                return (struct expfmt_choice){ (enum expfmt_format)f, escaping,
+                                               formats[f].content_types[escaping] };
+    }
+    return (struct expfmt_choice){ EXPFMT_TEXT_0_0_4, escaping,
+                                   formats[EXPFMT_TEXT_0_0_4].content_types[escaping] };
+}
+
+struct expfmt_choice expfmt_negotiate(struct str accept)
+{
+    return choose(accept, 1u << EXPFMT_TEXT_0_0_4);
+}
+
+struct expfmt_choice expfmt_negotiate_samples(struct str accept)
+{
+    return choose(accept, 1u << EXPFMT_TEXT_0_0_4 | 1u << EXPFMT_PROTOBUF);
+}

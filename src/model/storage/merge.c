@@ -1,0 +1,607 @@
+/* Merging of sources that each answer in label order.
+ *
+ * M1  The merged set is strictly ascending in labels: equal label sets of different sources become one series.
+ * M2  At equal times the source that comes first in the caller's order wins; a float and a histogram of the same time
+ *     count as equal times.
+ * M3  A histogram that follows one from another source has hint "unknown" (a gauge stays one): the reset between them was
+ *     judged by nobody.
+ * M4  An optional source that fails is out for good; what it gave before the failure stays.
+ *
+ * Bounds: the next series is the least of a binary heap of sources; memory is the arena's, and only samples that really
+ * interleave are moved. */
+#include "model/storage/merge.h"
+
+#include "base/mem.h"
+
+/* ---- columns ---- */
+
+/* Where the next sample of a run is. */
+struct cursor {
+    const int64_t *t, *ht;
+    const double *v;
+    struct float_histogram **h;
+    size_t at, n, h_at, hn;
+};
+
+static bool cursor_peek(const struct cursor *k, int64_t *t, bool *histogram)
+{
+    bool f = k->at < k->n, h = k->h_at < k->hn;
+    if (!f && !h)
+        return false;
+    *histogram = h && (!f || k->ht[k->h_at] < k->t[k->at]);
+    *t = *histogram ? k->ht[k->h_at] : k->t[k->at];
+    return true;
+}
+
+static void cursor_skip(struct cursor *k, bool histogram)
+{
+    if (histogram)
+        k->h_at++;
+    else
+        k->at++;
+}
+
+static void forget_hint(struct float_histogram *h)
+{
+    if (h->hint != RESET_GAUGE)
+        h->hint = RESET_UNKNOWN;
+}
+
+static void move_sample(struct columns *c, struct cursor *k, bool histogram)
+{
+    if (histogram)
+        columns_push_histogram(c, k->ht[k->h_at], k->h[k->h_at]);
+    else
+        columns_push(c, k->t[k->at], k->v[k->at]);
+    cursor_skip(k, histogram);
+}
+
+/* last: the run of the sample before, or NULL. */
+static void interleave(struct columns *c, struct cursor *a, struct cursor *b,
+                       const struct cursor *last)
+{
+    for (;;) {
+        int64_t ta = INT64_MAX, tb = INT64_MAX;
+        bool ha = false, hb = false;
+        bool more_a = cursor_peek(a, &ta, &ha), more_b = cursor_peek(b, &tb, &hb);
+        if (!more_a && !more_b)
+            return;
+        bool first = more_a && (!more_b || ta <= tb);
+        struct cursor *k = first ? a : b;
+        bool histogram = first ? ha : hb;
+        if (histogram && last && last != k)
+            forget_hint(k->h[k->h_at]);
+        move_sample(c, k, histogram);
+        last = k;
+        if (first && more_b && ta == tb)
+            cursor_skip(b, hb);
+    }
+}
+
+size_t times_find_from(const int64_t *times, size_t low, size_t high, int64_t t)
+{
+    while (low < high) {
+        size_t mid = low + (high - low) / 2;
+        if (times[mid] < t)
+            low = mid + 1;
+        else
+            high = mid;
+    }
+    return low;
+}
+
+void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1)
+{
+    ASSERT(n0 <= n1 && n1 <= c->n);
+    ASSERT(hn0 <= hn1 && hn1 <= c->hn);
+    if ((n0 == n1 && hn0 == hn1) || (n1 == c->n && hn1 == c->hn))
+        return;
+    int64_t last = INT64_MIN, first = INT64_MAX;
+    if (n1 > n0)
+        last = c->t[n1 - 1];
+    if (hn1 > hn0 && c->ht[hn1 - 1] > last)
+        last = c->ht[hn1 - 1];
+    if (c->n > n1)
+        first = c->t[n1];
+    if (c->hn > hn1 && c->ht[hn1] < first)
+        first = c->ht[hn1];
+    if (last < first) {
+        if (c->hn > hn1)
+            forget_hint(c->h[hn1]);
+        return;
+    }
+    size_t from = times_find_from(c->t, n0, n1, first),
+           h_from = times_find_from(c->ht, hn0, hn1, first);
+    bool stay = from > n0 || h_from > hn0;
+    n0 = from;
+    hn0 = h_from;
+    struct columns old = { 0 }; /* the rest of both runs aside, then back in order */
+    size_t n = c->n - n0, hn = c->hn - hn0;
+    columns_reserve(&old, n);
+    if (n) {
+        memcpy(old.t, c->t + n0, n * sizeof *old.t);
+        memcpy(old.v, c->v + n0, n * sizeof *old.v);
+    }
+    for (size_t i = 0; i < hn; i++)
+        columns_push_histogram(&old, c->ht[hn0 + i], c->h[hn0 + i]);
+    struct cursor a = { old.t, old.ht, old.v, old.h, 0, n1 - n0, 0, hn1 - hn0 };
+    struct cursor b = { old.t, old.ht, old.v, old.h, n1 - n0, n, hn1 - hn0, hn };
+    c->n = n0;
+    c->hn = hn0;
+    interleave(c, &a, &b, stay ? &a : NULL);
+    columns_deinit(&old);
+}
+
+/* ---- one series from several ---- */
+
+struct part {
+    struct series *series;
+    int64_t apart_ms; /* as merge_source has it */
+};
+struct merged_series {
+    struct series base;
+    struct part *v;
+    size_t n;
+};
+
+static bool is_near(const int64_t *times, size_t low, size_t high, int64_t t, int64_t apart_ms)
+{
+    size_t i = times_find_from(times, low, high, t - apart_ms + 1);
+    return i < high && times[i] < t + apart_ms;
+}
+
+/* Takes those out of the second run that are too near to one of the first. */
+static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1,
+                       int64_t apart_ms)
+{
+    size_t n = n1, hn = hn1;
+    for (size_t i = n1; i < c->n; i++) {
+        if (is_near(c->t, n0, n1, c->t[i], apart_ms) || is_near(c->ht, hn0, hn1, c->t[i], apart_ms))
+            continue;
+        c->t[n] = c->t[i];
+        c->v[n++] = c->v[i];
+    }
+    for (size_t i = hn1; i < c->hn; i++) {
+        if (is_near(c->t, n0, n1, c->ht[i], apart_ms) ||
+            is_near(c->ht, hn0, hn1, c->ht[i], apart_ms))
+            continue;
+        struct float_histogram *dropped = c->h[hn];
+        c->ht[hn] = c->ht[i];
+        c->h[hn++] = c->h[i];
+        c->h[i] = dropped;
+    }
+    c->n = n;
+    c->hn = hn;
+}
+
+static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                        struct err *err)
+{
+    struct merged_series *m = container_of(s, struct merged_series, base);
+    size_t n0 = out->n, hn0 = out->hn;
+    bool ok = true;
+    for (size_t i = 0; ok && i < m->n; i++) {
+        size_t n1 = out->n, hn1 = out->hn;
+        ok = series_read(m->v[i].series, mint, maxt, out, err);
+        if (ok && m->v[i].apart_ms)
+            keep_apart(out, n0, hn0, n1, hn1, m->v[i].apart_ms);
+        if (ok)
+            columns_join_runs(out, n0, hn0, n1, hn1);
+    }
+    return ok;
+}
+
+/* Chunks of several sources in order of mint: gathered, sorted, shown. */
+struct chunk_list {
+    struct encoded_chunk *v;
+    size_t n, capacity;
+};
+
+static bool gather_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
+{
+    (void)err;
+    struct chunk_list *list = arg;
+    MEM_RESERVE(list->v, list->capacity, list->n + 1);
+    struct encoded_chunk copy = *c;
+    copy.bytes.p = mem_dup(c->bytes.p, c->bytes.n);
+    size_t at = list->n++;
+    while (at > 0 && list->v[at - 1].mint > copy.mint) {
+        list->v[at] = list->v[at - 1];
+        at--;
+    }
+    list->v[at] = copy;
+    return true;
+}
+
+static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit,
+                          void *arg, struct err *err)
+{
+    struct merged_series *m = container_of(s, struct merged_series, base);
+    struct chunk_list list = { 0 };
+    bool ok = true;
+    for (size_t i = 0; ok && i < m->n; i++)
+        ok = series_chunks(m->v[i].series, mint, maxt, gather_chunk, &list, err);
+    for (size_t i = 0; ok && i < list.n; i++)
+        ok = visit(arg, &list.v[i], err);
+    for (size_t i = 0; i < list.n; i++)
+        mem_free((void *)(uintptr_t)list.v[i].bytes.p);
+    mem_free(list.v);
+    return ok;
+}
+
+static const struct series_ops merged_series_ops = { .read = merged_read, .chunks = merged_chunks };
+
+static struct series *merge_parts(struct arena *a, const struct part *v, size_t n)
+{
+    ASSERT(n > 0);
+    if (n == 1)
+        return v[0].series;
+    struct merged_series *m = ARENA_NEW(a, struct merged_series);
+    struct part *copy = arena_alloc_array(a, n, sizeof *copy);
+    memcpy(copy, v, n * sizeof *copy);
+    *m = (struct merged_series){
+        .base = { .ops = &merged_series_ops, .labels = v[0].series->labels }, .v = copy, .n = n
+    };
+    return &m->base;
+}
+
+struct series *merge_series(struct arena *a, struct series **v, size_t n)
+{
+    struct part *parts = arena_alloc_array(a, n, sizeof *parts);
+    for (size_t i = 0; i < n; i++)
+        parts[i] = (struct part){ v[i], 0 };
+    return merge_parts(a, parts, n);
+}
+
+/* ---- one set from several ---- */
+
+struct source_head {
+    struct series_set *set;
+    struct series *series; /* next one, NULL at the end */
+    size_t order;          /* place in the caller's list */
+    int64_t apart_ms;
+    struct str *warning; /* where an optional source's failure goes; NULL: it fails the set */
+};
+
+struct merged_set {
+    struct series_set base;
+    struct arena *arena;
+    struct source_head *heads; /* a heap by (labels, order), ended sources left out */
+    size_t n, sources;
+    bool started;
+    struct err failed;
+    struct part *equal; /* the series of one label set */
+};
+
+static bool head_less(const struct source_head *a, const struct source_head *b)
+{
+    int c = labels_cmp_prometheus(a->series->labels, b->series->labels);
+    return c != 0 ? c < 0 : a->order < b->order;
+}
+
+static void sift_down(struct merged_set *m, size_t i)
+{
+    for (;;) {
+        size_t least = i, left = 2 * i + 1, right = 2 * i + 2;
+        if (left < m->n && head_less(&m->heads[left], &m->heads[least]))
+            least = left;
+        if (right < m->n && head_less(&m->heads[right], &m->heads[least]))
+            least = right;
+        if (least == i)
+            return;
+        struct source_head tmp = m->heads[i];
+        m->heads[i] = m->heads[least];
+        m->heads[least] = tmp;
+        i = least;
+    }
+}
+
+/* Pulls the head's next series; *more is false at its end. */
+static bool head_pull(struct merged_set *m, struct source_head *h, bool *more, struct err *err)
+{
+    const bool ok = series_set_next(h->set, &h->series, err);
+    *more = ok && h->series;
+    if (ok || !h->warning)
+        return ok;
+    if (h->warning->n == 0)
+        *h->warning = arena_str(m->arena, err_text(err));
+    *err = (struct err){ 0 };
+    return true;
+}
+
+static bool merged_start(struct merged_set *m, struct err *err)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < m->n; i++) {
+        bool more;
+        struct source_head h = m->heads[i];
+        if (!head_pull(m, &h, &more, err))
+            return false;
+        if (more)
+            m->heads[n++] = h;
+    }
+    m->n = n;
+    for (size_t i = n / 2; i-- > 0;)
+        sift_down(m, i);
+    m->started = true;
+    return true;
+}
+
+static bool merged_pop(struct merged_set *m, struct err *err)
+{
+    bool more;
+    if (!head_pull(m, &m->heads[0], &more, err))
+        return false;
+    if (!more)
+        m->heads[0] = m->heads[--m->n];
+    sift_down(m, 0);
+    return true;
+}
+
+static bool merged_next(struct series_set *set, struct series **out, struct err *err)
+{
+    struct merged_set *m = container_of(set, struct merged_set, base);
+    *out = NULL;
+    if (m->failed.code != ERR_NONE)
+        return err_copy(err, &m->failed);
+    bool ok = m->started || merged_start(m, &m->failed);
+    if (ok && m->n) {
+        struct labels labels = m->heads[0].series->labels;
+        size_t n = 0;
+        do {
+            m->equal[n++] = (struct part){ m->heads[0].series, m->heads[0].apart_ms };
+            ok = merged_pop(m, &m->failed);
+        } while (ok && m->n && n < m->sources && labels_eq(labels, m->heads[0].series->labels));
+        if (ok)
+            *out = merge_parts(m->arena, m->equal, n);
+    }
+    return ok || err_copy(err, &m->failed);
+}
+
+static const struct series_set_ops merged_set_ops = { .next = merged_next };
+
+/* With room for n sources. */
+static struct merged_set *merged_set_new(struct arena *a, size_t n)
+{
+    struct merged_set *m = ARENA_NEW(a, struct merged_set);
+    *m = (struct merged_set){ .base = { .ops = &merged_set_ops }, .arena = a };
+    m->heads = arena_alloc_array(a, n, sizeof *m->heads);
+    m->equal = arena_alloc_array(a, n, sizeof *m->equal);
+    return m;
+}
+
+static void merged_set_add(struct merged_set *m, struct series_set *set, int64_t apart_ms,
+                           struct str *warning)
+{
+    m->heads[m->n] =
+        (struct source_head){ .set = set, .order = m->n, .apart_ms = apart_ms, .warning = warning };
+    m->sources = ++m->n;
+}
+
+struct series_set *merge_series_sets(struct arena *a, struct series_set **v, size_t n)
+{
+    if (n == 1)
+        return v[0];
+    struct merged_set *m = merged_set_new(a, n);
+    for (size_t i = 0; i < n; i++)
+        merged_set_add(m, v[i], 0, NULL);
+    return &m->base;
+}
+
+/* ---- one querier from several ---- */
+
+struct merged_source {
+    struct querier *querier;
+    bool optional;
+    int64_t apart_ms;
+    struct str warning; /* what it failed with; empty: nothing */
+};
+struct merged_querier {
+    struct querier base;
+    struct merged_source *v;
+    size_t n;
+};
+
+static struct merged_querier *merged_of(struct querier *q)
+{
+    return container_of(q, struct merged_querier, base);
+}
+
+/* An error of source s: a warning if it is optional and was not cut short by us. True if the answer goes on without it. */
+static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own,
+                     struct err *err)
+{
+    if (s->optional && s->warning.n == 0)
+        s->warning = arena_str(m->base.arena, err_text(own));
+    return (s->optional && own->code != ERR_CANCELLED) || err_copy(err, own);
+}
+
+static bool merged_select(struct querier *q, const struct matchers *ms,
+                          const struct select_hints *hints, struct series_set **set,
+                          struct err *err)
+{
+    struct merged_querier *m = merged_of(q);
+    struct select_hints own_hints = hints ? *hints : (struct select_hints){ 0 };
+    own_hints.unsorted = false; /* merging reads in order */
+    struct merged_set *all = merged_set_new(q->arena, m->n);
+    for (size_t i = 0; i < m->n; i++) {
+        struct merged_source *s = &m->v[i];
+        struct series_set *one;
+        struct err own = { 0 };
+        if (querier_select(s->querier, ms, &own_hints, &one, &own))
+            merged_set_add(all, one, s->apart_ms, s->optional ? &s->warning : NULL);
+        else if (!tolerate(m, s, &own, err))
+            return false;
+    }
+    *set = &all->base;
+    return true;
+}
+
+/* Two sorted lists as one, at most `limit` (0: all). */
+static struct strs strs_union(struct arena *a, struct strs x, struct strs y, size_t limit)
+{
+    if (y.n == 0)
+        return x;
+    if (x.n == 0)
+        return y;
+    struct strs out = { .v = arena_alloc_array(a, x.n + y.n, sizeof(struct str)) };
+    size_t i = 0, j = 0;
+    while ((i < x.n || j < y.n) && (limit == 0 || out.n < limit)) {
+        int c = i == x.n ? 1 : j == y.n ? -1 : str_cmp(x.v[i], y.v[j]);
+        out.v[out.n++] = c <= 0 ? x.v[i] : y.v[j];
+        i += c <= 0;
+        j += c >= 0;
+    }
+    return out;
+}
+
+/* The values of *name; name NULL: the names. */
+static bool merged_labels(struct querier *q, const struct str *name, const struct matchers *ms,
+                          size_t limit, struct strs *out, struct err *err)
+{
+    struct merged_querier *m = merged_of(q);
+    *out = (struct strs){ 0 };
+    for (size_t i = 0; i < m->n; i++) {
+        struct querier *source = m->v[i].querier;
+        struct strs part = { 0 };
+        struct err own = { 0 };
+        if (name ? querier_label_values(source, *name, ms, limit, &part, &own)
+                 : querier_label_names(source, ms, limit, &part, &own))
+            *out = strs_union(q->arena, *out, part, limit);
+        else if (!tolerate(m, &m->v[i], &own, err))
+            return false;
+    }
+    return true;
+}
+
+static bool merged_label_values(struct querier *q, struct str name, const struct matchers *ms,
+                                size_t limit, struct strs *out, struct err *err)
+{
+    return merged_labels(q, &name, ms, limit, out, err);
+}
+
+static bool merged_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+                               struct strs *out, struct err *err)
+{
+    return merged_labels(q, NULL, ms, limit, out, err);
+}
+
+static struct exemplar_series exemplars_join(struct arena *a, const struct exemplar_series *x,
+                                             const struct exemplar_series *y)
+{
+    struct exemplar *v = arena_alloc_array(a, x->n + y->n, sizeof *v);
+    size_t n = 0, i = 0, j = 0;
+    while (i < x->n || j < y->n) {
+        bool from_x = j == y->n || (i < x->n && x->v[i].t <= y->v[j].t);
+        const struct exemplar *e = from_x ? &x->v[i++] : &y->v[j++];
+        if (n == 0 || v[n - 1].t != e->t || f64_bits(v[n - 1].value) != f64_bits(e->value) ||
+            !labels_eq(v[n - 1].labels, e->labels))
+            v[n++] = *e;
+    }
+    return (struct exemplar_series){ .labels = x->labels, .v = v, .n = n };
+}
+
+static bool merged_exemplars(struct querier *q, const struct matchers *sets, size_t sets_count,
+                             struct exemplar_series **out, size_t *n, struct err *err)
+{
+    struct merged_querier *m = merged_of(q);
+    *out = NULL;
+    *n = 0;
+    for (size_t s = 0; s < m->n; s++) {
+        struct exemplar_series *part = NULL;
+        size_t part_n = 0;
+        struct err own = { 0 };
+        if (!querier_exemplars(m->v[s].querier, sets, sets_count, &part, &part_n, &own)) {
+            if (!tolerate(m, &m->v[s], &own, err))
+                return false;
+            continue;
+        }
+        struct exemplar_series *both = arena_alloc_array(q->arena, *n + part_n, sizeof *both);
+        size_t k = 0, i = 0, j = 0;
+        while (i < *n || j < part_n) {
+            int c = i == *n       ? 1
+                    : j == part_n ? -1
+                                  : labels_cmp_prometheus((*out)[i].labels, part[j].labels);
+            both[k++] = c < 0   ? (*out)[i]
+                        : c > 0 ? part[j]
+                                : exemplars_join(q->arena, &(*out)[i], &part[j]);
+            i += c <= 0;
+            j += c >= 0;
+        }
+        *out = both;
+        *n = k;
+    }
+    return true;
+}
+
+static bool merged_metadata(struct querier *q, struct labels series, struct series_metadata *out)
+{
+    struct merged_querier *m = merged_of(q);
+    for (size_t i = 0; i < m->n; i++) {
+        if (querier_metadata(m->v[i].querier, series, out))
+            return true;
+    }
+    return false;
+}
+
+static void merged_close(struct querier *q)
+{
+    struct merged_querier *m = merged_of(q);
+    for (size_t i = 0; i < m->n; i++)
+        querier_close(m->v[i].querier);
+}
+
+static void add_warning(struct strs *to, struct str text)
+{
+    if (!str_among(to->v, to->n, text))
+        to->v[to->n++] = text;
+}
+
+/* Its own, then those of the sources, each once. */
+static struct strs merged_warnings(const struct querier *q)
+{
+    const struct merged_querier *m =
+        (const struct merged_querier *)(const void *)((const char *)q -
+                                                      offsetof(struct merged_querier, base));
+    struct strs out = { 0 };
+    size_t count = m->n;
+    for (size_t i = 0; i < m->n; i++)
+        count += querier_warnings(m->v[i].querier).n;
+    out.v = arena_alloc_array(q->arena, count, sizeof(struct str));
+    for (size_t i = 0; i < m->n; i++) {
+        struct strs own = querier_warnings(m->v[i].querier);
+        if (m->v[i].warning.n)
+            add_warning(&out, m->v[i].warning);
+        for (size_t k = 0; k < own.n; k++)
+            add_warning(&out, own.v[k]);
+    }
+    return out;
+}
+
+static const struct querier_ops merged_querier_ops = {
+    .select = merged_select,
+    .label_values = merged_label_values,
+    .label_names = merged_label_names,
+    .exemplars = merged_exemplars,
+    .metadata = merged_metadata,
+    .warnings = merged_warnings,
+    .close = merged_close,
+};
+
+struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n,
+                              int64_t mint, int64_t maxt)
+{
+    if (n == 1 && !sources[0].optional)
+        return sources[0].querier;
+    struct merged_querier *m = ARENA_NEW(a, struct merged_querier);
+    *m = (struct merged_querier){
+        .base = { .ops = &merged_querier_ops, .arena = a, .mint = mint, .maxt = maxt },
+        .v = arena_alloc_array(a, n, sizeof *m->v),
+        .n = n,
+    };
+    for (size_t i = 0; i < n; i++)
+        m->v[i] = (struct merged_source){ .querier = sources[i].querier,
+                                          .optional = sources[i].optional,
+                                          .apart_ms = sources[i].apart_ms };
+    return &m->base;
+}

@@ -1,0 +1,106 @@
+/* Type checks for the arguments of template functions and methods.
+ *
+ * A function declares its parameters as a string of letters (see struct tval_method), and may then
+ * read its arguments without further checks. A computed value must have exactly the type of its
+ * parameter. A literal number has no type of its own, so it fits any numeric parameter that can
+ * represent it. */
+#include "model/template/vm_int.h"
+
+#include <math.h>
+
+struct parameter_type {
+    enum tval_kind kind;
+    const struct tval_class *class;
+    const char
+        *literal; /* What error messages call a literal of this type. NULL if there is none. */
+};
+
+static const struct parameter_type parameter_types[128] = {
+    ['b'] = { TVAL_BOOL, NULL, "bool" },
+    ['i'] = { TVAL_INT, NULL, "integer" },
+    ['d'] = { TVAL_INT, &tval_duration_class, "integer" },
+    ['f'] = { TVAL_FLOAT, NULL, "float" },
+    ['s'] = { TVAL_STR, NULL, "string" },
+    ['S'] = { TVAL_LIST, &tval_strs_class, NULL },
+    ['L'] = { TVAL_LIST, &tval_list_class, NULL },
+    ['v'] = { TVAL_LIST, &template_vector_class, NULL },
+    ['m'] = { TVAL_STRUCT, &template_sample_class, NULL },
+    ['p'] = { TVAL_STRUCT, &tval_zone_class, NULL },
+    ['t'] = { TVAL_TIME, &tval_time_class, NULL },
+};
+
+/* Converts a literal number to a numeric type. Returns false if that is not possible. */
+static bool convert_literal(struct tval *v, const struct parameter_type *type)
+{
+    if (type->kind == TVAL_FLOAT && v->kind == TVAL_INT) {
+        *v = tval_float((double)v->v.i);
+        return true;
+    }
+    if (type->kind != TVAL_INT)
+        return false;
+
+    if (v->kind == TVAL_FLOAT && v->v.f == trunc(v->v.f) && v->v.f >= -0x1p63 && v->v.f < 0x1p63)
+        *v = tval_int((int64_t)v->v.f);
+    if (v->kind != TVAL_INT)
+        return false;
+    v->class = type->class;
+    return true;
+}
+
+/* Converts a value that does not have the type of its parameter. `literal` is its source text, or
+ * empty if the value was computed. */
+static bool convert(struct tval *v, const struct parameter_type *type, struct str literal,
+                    struct err *err)
+{
+    if (tval_is_nil(v) && type->kind == TVAL_LIST) {
+        *v = tval_ref(type->class, NULL, 0);
+        return true;
+    }
+    if (literal.n > 0 && convert_literal(v, type))
+        return true;
+
+    struct str wanted = tval_type_name(&(struct tval){ .kind = type->kind, .class = type->class });
+    if (tval_is_nil(v) && literal.n > 0)
+        return call_fail(err, "cannot assign nil to %.*s", STR_ARG(wanted));
+    if (tval_is_nil(v))
+        return call_fail(err, "invalid value; expected %.*s", STR_ARG(wanted));
+    if (literal.n > 0 && type->literal)
+        return call_fail(err, "expected %s; found %.*s", type->literal, STR_ARG(literal));
+    struct str found = tval_type_name(v);
+    return call_fail(err, "wrong type for value; expected %.*s; got %.*s", STR_ARG(wanted),
+                     STR_ARG(found));
+}
+
+bool arguments_bind(struct str name, const char *params, const struct call_site *site,
+                    struct str source, struct tval *args, size_t count, const struct span **culprit,
+                    struct err *err)
+{
+    size_t required = 0;
+    while (params[required] && params[required + 1] != '*')
+        required++;
+    bool variadic = params[required] != '\0';
+    if (count < required || (count > required && !variadic)) {
+        if (site)
+            *culprit = &site->name_span;
+        return call_fail(err, "wrong number of args for %.*s: want %s%zu got %zu", STR_ARG(name),
+                         variadic ? "at least " : "", required, count);
+    }
+
+    for (size_t i = 0; i < count; i++) {
+        char letter = params[i < required ? i : required];
+        const struct parameter_type *type = &parameter_types[(uint8_t)letter];
+        if (letter == 'a' || (args[i].kind == type->kind && args[i].class == type->class))
+            continue;
+
+        const struct argument piped = { .literal = false };
+        const struct argument *argument = i < site->arguments_count ? &site->arguments[i] : &piped;
+        struct span span = argument->span;
+        struct str literal =
+            str_sub(source, span.start, argument->literal ? span.end - span.start : 0);
+        if (!convert(&args[i], type, literal, err)) {
+            *culprit = argument == &piped ? &site->name_span : &argument->span;
+            return false;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,417 @@
+/* The functions that every template has: comparisons, access to strings, lists and maps, printing
+ * and escaping. The documentation of Go's text/template package specifies them under "Functions".
+ *
+ * All six comparisons use compare_values(), which finds the one relation that holds between two
+ * values. Each function is then the set of relations for which it returns true.
+ *
+ * The executor has checked the number and the types of the arguments against func_rows_go. It also
+ * evaluates "and" and "or" itself, because they do not evaluate all of their arguments. */
+#include "base/url/url.h"
+#include "base/utf8.h"
+#include "model/template/func_int.h"
+
+#include <inttypes.h>
+
+/* ---- comparisons ---- */
+
+enum relation {
+    LESS = 1 << 0,
+    EQUAL = 1 << 1,
+    GREATER = 1 << 2,
+    UNORDERED = 1 << 3,    /* different values without an order, or a NaN */
+    INCOMPATIBLE = 1 << 4, /* the types cannot be compared with each other */
+    OPAQUE = 1 << 5,       /* the values are lists or maps, or contain them */
+};
+
+#define RELATION_OF(a, b) ((a) < (b) ? LESS : (a) > (b) ? GREATER : (a) == (b) ? EQUAL : UNORDERED)
+
+static enum relation equal_if(bool same)
+{
+    return same ? EQUAL : UNORDERED;
+}
+
+static bool is_integer(const struct tval *v)
+{
+    return v->kind == TVAL_INT || v->kind == TVAL_UINT;
+}
+
+static bool is_collection(const struct tval *v)
+{
+    return v->kind == TVAL_LIST || v->kind == TVAL_MAP;
+}
+
+static bool is_scalar(const struct tval *v)
+{
+    return v->kind >= TVAL_BOOL && v->kind <= TVAL_STR;
+}
+
+static bool equals_nil(const struct tval *v)
+{
+    return tval_is_nil(v) || (is_collection(v) && !v->v.ref.p);
+}
+
+static enum relation compare_values(const struct tval *a, const struct tval *b);
+
+/* Compares structs of one type. Fields are equal only if their types are the same, too. */
+static enum relation compare_fields(const struct tval *a, const struct tval *b)
+{
+    enum relation result = EQUAL;
+
+    for (size_t i = 0; i < a->class->fields_count; i++) {
+        struct tval x = { 0 }, y = { 0 };
+        a->class->fields[i].get(a->v.ref.p, &x);
+        b->class->fields[i].get(b->v.ref.p, &y);
+
+        enum relation field = x.class == y.class ? compare_values(&x, &y) : UNORDERED;
+        if (field == OPAQUE)
+            return OPAQUE;
+        if (field != EQUAL)
+            result = UNORDERED;
+    }
+    return result;
+}
+
+/* Two times are equal if they are the same instant in the same location. */
+static bool same_time(const struct tval_time *a, const struct tval_time *b)
+{
+    return a->t.s == b->t.s && a->t.ns == b->t.ns && a->offset_s == b->offset_s &&
+           a->place == b->place && a->in == b->in;
+}
+
+static enum relation compare_values(const struct tval *a, const struct tval *b)
+{
+    /* The only unsigned values are the bytes of strings, so they fit the signed member. */
+    if (is_integer(a) && is_integer(b))
+        return RELATION_OF(a->v.i, b->v.i);
+    if (a->kind != b->kind && (is_scalar(a) || is_scalar(b)))
+        return tval_is_nil(a) || tval_is_nil(b) ? UNORDERED : INCOMPATIBLE;
+
+    if (a->kind == TVAL_STR) {
+        int order = str_cmp(a->v.s, b->v.s);
+        return RELATION_OF(order, 0);
+    }
+    if (a->kind == TVAL_FLOAT)
+        return RELATION_OF(a->v.f, b->v.f);
+    if (a->kind == TVAL_BOOL)
+        return equal_if(a->v.b == b->v.b);
+    if (a->kind == TVAL_COMPLEX)
+        return equal_if(a->v.c.re == b->v.c.re && a->v.c.im == b->v.c.im);
+
+    if (equals_nil(a) || equals_nil(b))
+        return equal_if(equals_nil(a) && equals_nil(b));
+    if (is_collection(a) || is_collection(b))
+        return a->kind == b->kind ? OPAQUE : INCOMPATIBLE;
+    if (a->class != b->class)
+        return UNORDERED;
+    if (a->kind == TVAL_TIME)
+        return equal_if(same_time(&a->v.time, &b->v.time));
+    return a->class->pointer ? equal_if(a->v.ref.p == b->v.ref.p) : compare_fields(a, b);
+}
+
+/* Sets *out to whether one of the relations in `accepted` holds between a and b. */
+static bool test_relation(const struct tval *a, const struct tval *b, unsigned accepted,
+                          struct tval *out, struct err *err)
+{
+    enum relation relation = compare_values(a, b);
+
+    if (relation == INCOMPATIBLE)
+        return call_fail(err, "incompatible types for comparison: %.*s and %.*s",
+                         STR_ARG(tval_type_name(a)), STR_ARG(tval_type_name(b)));
+    if (relation == OPAQUE) {
+        struct buf shown = { .limit_bytes = ERR_TEXT_MAX };
+        format_printf(&shown, STR("%s: %[1]T"), b, 1);
+        call_fail(err, "non-comparable type %.*s", STR_ARG(buf_view(&shown)));
+        buf_deinit(&shown);
+        return false;
+    }
+
+    *out = tval_bool(relation & accepted);
+    return true;
+}
+
+/* As test_relation(), for two arguments that must be numbers or strings. */
+static bool test_order(const struct tval *args, unsigned accepted, struct tval *out,
+                       struct err *err)
+{
+    enum tval_kind kind = args[0].kind;
+    bool unordered_kind = kind == args[1].kind && (kind == TVAL_BOOL || kind == TVAL_COMPLEX);
+
+    if (unordered_kind || !is_scalar(&args[0]) || !is_scalar(&args[1]))
+        return call_fail(err, "invalid type for comparison");
+    return test_relation(&args[0], &args[1], accepted, out, err);
+}
+
+FUNC(equals_any)
+{
+    if (args_count < 2)
+        return call_fail(err, "missing argument for comparison");
+
+    *out = tval_bool(false);
+    for (size_t i = 1; i < args_count && !out->v.b; i++)
+        if (!test_relation(&args[0], &args[i], EQUAL, out, err))
+            return false;
+    return true;
+}
+
+FUNC(differs)
+{
+    return test_relation(&args[0], &args[1], LESS | GREATER | UNORDERED, out, err);
+}
+
+FUNC(is_less)
+{
+    return test_order(args, LESS, out, err);
+}
+
+FUNC(is_at_most)
+{
+    return test_order(args, LESS | EQUAL, out, err);
+}
+
+/* In Go, gt and ge are true if an operand is NaN. */
+FUNC(is_greater)
+{
+    return test_order(args, GREATER | UNORDERED, out, err);
+}
+
+FUNC(is_at_least)
+{
+    return test_order(args, GREATER | EQUAL | UNORDERED, out, err);
+}
+
+FUNC(negate)
+{
+    *out = tval_bool(!tval_truth(&args[0]));
+    return true;
+}
+
+/* ---- strings, lists and maps ---- */
+
+static bool is_sequence(const struct tval *v)
+{
+    return v->kind == TVAL_STR || v->kind == TVAL_LIST;
+}
+
+/* Returns the number of bytes in a string, or of elements in a list or map. */
+static size_t size_of(const struct tval *v)
+{
+    return v->kind == TVAL_STR ? v->v.s.n : v->v.ref.n;
+}
+
+FUNC(length)
+{
+    if (tval_is_nil(&args[0]))
+        return call_fail(err, "len of untyped nil");
+    if (args[0].kind != TVAL_STR && !is_collection(&args[0]))
+        return call_fail(err, "len of type %.*s", STR_ARG(tval_type_name(&args[0])));
+
+    *out = tval_int((int64_t)size_of(&args[0]));
+    return true;
+}
+
+/* Checks that `position` is an integer from 0 to the size of the sequence, inclusive. */
+static bool check_position(const struct tval *sequence, const struct tval *position,
+                           struct err *err)
+{
+    if (is_integer(position))
+        return position->v.u <= size_of(sequence) ||
+               call_fail(err, "index out of range: %" PRId64, position->v.i);
+
+    return call_fail(err, "cannot index slice/array with %s%.*s",
+                     tval_is_nil(position) ? "" : "type ",
+                     STR_ARG(tval_is_nil(position) ? STR("nil") : tval_type_name(position)));
+}
+
+static bool get_map_entry(const struct tval *map, const struct tval *key, struct tval *out,
+                          struct err *err)
+{
+    if (tval_is_nil(key))
+        return call_fail(err, "value is nil; should be of type string");
+    if (key->kind != TVAL_STR || key->class)
+        return call_fail(err, "value has type %.*s; should be string",
+                         STR_ARG(tval_type_name(key)));
+
+    if (!map->class->get(map, key->v.s, out))
+        *out = map->class->nil_missing ? tval_nil() : tval_str(STR_EMPTY);
+    return true;
+}
+
+static bool get_element(const struct tval *sequence, const struct tval *position, struct tval *out,
+                        struct err *err)
+{
+    if (tval_is_nil(sequence))
+        return call_fail(err, "index of nil pointer");
+    if (!is_sequence(sequence))
+        return call_fail(err, "can't index item of type %.*s", STR_ARG(tval_type_name(sequence)));
+    if (!check_position(sequence, position, err))
+        return false;
+
+    /* Users search for this message, which `index .Alerts 0` produces for an empty list. */
+    size_t i = (size_t)position->v.u;
+    if (i == size_of(sequence))
+        return call_fail(err, "reflect: %s index out of range",
+                         sequence->kind == TVAL_STR ? "string" : "slice");
+
+    struct str no_key;
+    if (sequence->kind == TVAL_STR)
+        *out = (struct tval){ .kind = TVAL_UINT, .v.u = (unsigned char)sequence->v.s.p[i] };
+    else
+        sequence->class->at(sequence, i, &no_key, out);
+    return true;
+}
+
+FUNC(follow_path)
+{
+    if (tval_is_nil(&args[0]))
+        return call_fail(err, "index of untyped nil");
+
+    *out = args[0];
+    for (size_t i = 1; i < args_count; i++) {
+        const struct tval parent = *out;
+        if (!(parent.kind == TVAL_MAP ? get_map_entry : get_element)(&parent, &args[i], out, err))
+            return false;
+    }
+    return true;
+}
+
+/* The result shares the memory of the first argument. A third position is only checked, because a
+ * list has no capacity apart from its length. */
+FUNC(subsequence)
+{
+    const struct tval *sequence = &args[0], *positions = &args[1];
+    size_t count = args_count - 1;
+
+    if (tval_is_nil(sequence))
+        return call_fail(err, "slice of untyped nil");
+    if (!is_sequence(sequence))
+        return call_fail(err, "can't slice item of type %.*s", STR_ARG(tval_type_name(sequence)));
+    if (count > 3)
+        return call_fail(err, "too many slice indexes: %zu", count);
+    if (count == 3 && sequence->kind == TVAL_STR)
+        return call_fail(err, "cannot 3-index slice a string");
+
+    for (size_t i = 0; i < count; i++) {
+        if (!check_position(sequence, &positions[i], err))
+            return false;
+        if (i > 0 && positions[i - 1].v.i > positions[i].v.i)
+            return call_fail(err, "invalid slice index: %" PRId64 " > %" PRId64,
+                             positions[i - 1].v.i, positions[i].v.i);
+    }
+
+    size_t from = count > 0 ? (size_t)positions[0].v.u : 0;
+    size_t to = count > 1 ? (size_t)positions[1].v.u : size_of(sequence);
+    *out = *sequence;
+    if (sequence->kind == TVAL_STR)
+        out->v.s = str_sub(sequence->v.s, from, to - from);
+    else if (sequence->v.ref.p)
+        *out =
+            tval_ref(sequence->class,
+                     (const char *)sequence->v.ref.p + from * sequence->class->stride, to - from);
+    return true;
+}
+
+/* No value that a template can reach is a function, so "call" always fails. */
+FUNC(reject_call)
+{
+    if (tval_is_nil(&args[0]))
+        return call_fail(err, "call of nil");
+    return call_fail(err, "non-function of type %.*s", STR_ARG(tval_type_name(&args[0])));
+}
+
+/* ---- printing and escaping ---- */
+
+FUNC(print_values)
+{
+    struct buf text;
+    call_buf(c, &text);
+    format_print(&text, args, args_count);
+    return call_result(c, &text, out, err);
+}
+
+FUNC(print_line)
+{
+    struct buf text;
+    call_buf(c, &text);
+    format_println(&text, args, args_count);
+    return call_result(c, &text, out, err);
+}
+
+FUNC(print_formatted)
+{
+    struct buf text;
+    call_buf(c, &text);
+    format_printf(&text, args[0].v.s, args + 1, args_count - 1);
+    return call_result(c, &text, out, err);
+}
+
+/* Escapes text for a JavaScript string literal that may be embedded in HTML. */
+static void escape_javascript(struct buf *out, struct str text)
+{
+    for (size_t at = 0, size; at < text.n; at += size) {
+        rune r = utf8_decode(str_from(text, at), &size);
+
+        if (r == '<' || r == '>' || r == '&' || r == '=' || (r != 0x7F && !rune_is_printable(r))) {
+            buf_printf(out, "\\u%04X", r);
+            continue;
+        }
+        if (r == '\\' || r == '\'' || r == '"')
+            buf_byte(out, '\\');
+        buf_append(out, text.p + at, size);
+    }
+}
+
+/* Joins the arguments as print does and returns the result of `escape` for that text. */
+static bool print_escaped(struct tval_call *c, const struct tval *args, size_t args_count,
+                          void (*escape)(struct buf *, struct str), struct tval *out,
+                          struct err *err)
+{
+    const struct tval missing = tval_str(STR("<no value>"));
+    struct buf plain, escaped;
+    call_buf(c, &plain);
+    call_buf(c, &escaped);
+
+    format_plain(&plain, args, args_count, &missing);
+    escape(&escaped, buf_view(&plain));
+    escaped.overflow |= plain.overflow;
+
+    call_buf_end(c, &plain);
+    return call_result(c, &escaped, out, err);
+}
+
+FUNC(print_html)
+{
+    return print_escaped(c, args, args_count, escape_html, out, err);
+}
+
+FUNC(print_javascript)
+{
+    return print_escaped(c, args, args_count, escape_javascript, out, err);
+}
+
+FUNC(print_query)
+{
+    return print_escaped(c, args, args_count, http_query_escape, out, err);
+}
+
+const struct func func_rows_go[] = {
+    { STR_INIT("and"), FUNC_GO, "aa*", NULL, FUNC_AND },
+    { STR_INIT("or"), FUNC_GO, "aa*", NULL, FUNC_OR },
+    { STR_INIT("not"), FUNC_GO, "a", negate, FUNC_PLAIN },
+    { STR_INIT("eq"), FUNC_GO, "aa*", equals_any, FUNC_PLAIN },
+    { STR_INIT("ne"), FUNC_GO, "aa", differs, FUNC_PLAIN },
+    { STR_INIT("lt"), FUNC_GO, "aa", is_less, FUNC_PLAIN },
+    { STR_INIT("le"), FUNC_GO, "aa", is_at_most, FUNC_PLAIN },
+    { STR_INIT("gt"), FUNC_GO, "aa", is_greater, FUNC_PLAIN },
+    { STR_INIT("ge"), FUNC_GO, "aa", is_at_least, FUNC_PLAIN },
+    { STR_INIT("len"), FUNC_GO, "a", length, FUNC_PLAIN },
+    { STR_INIT("index"), FUNC_GO, "aa*", follow_path, FUNC_PLAIN },
+    { STR_INIT("slice"), FUNC_GO, "aa*", subsequence, FUNC_PLAIN },
+    { STR_INIT("call"), FUNC_GO, "aa*", reject_call, FUNC_PLAIN },
+    { STR_INIT("print"), FUNC_GO, "a*", print_values, FUNC_PLAIN },
+    { STR_INIT("println"), FUNC_GO, "a*", print_line, FUNC_PLAIN },
+    { STR_INIT("printf"), FUNC_GO, "sa*", print_formatted, FUNC_PLAIN },
+    { STR_INIT("html"), FUNC_GO, "a*", print_html, FUNC_PLAIN },
+    { STR_INIT("js"), FUNC_GO, "a*", print_javascript, FUNC_PLAIN },
+    { STR_INIT("urlquery"), FUNC_GO, "a*", print_query, FUNC_PLAIN },
+    { .call = NULL },
+};

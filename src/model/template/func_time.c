@@ -1,0 +1,86 @@
+/* Functions on times and durations. Now is the run's, zones come through the hooks. */
+#include "model/template/func_int.h"
+
+#include "model/duration.h"
+#include "model/gotime.h"
+
+#include <math.h>
+
+FUNC(date)
+{
+    struct buf b;
+    struct go_time t;
+    call_buf(c, &b);
+    tval_to_go_time(&args[1], &t);
+    go_time_format(&b, args[0].v.s, &t);
+    return call_result(c, &b, out, err);
+}
+
+FUNC(tz)
+{
+    struct str name = args[0].v.s;
+    const struct zone *z = NULL;
+    if (name.n > 0 && !str_eq(name, STR("UTC"))) {
+        z = call_zone(c, name);
+        if (!z && !str_eq(name, STR("Local")))
+            return call_fail(err, "unknown time zone %.*s", STR_ARG(name));
+    }
+    *out = tval_in_zone(args[1].v.time.t, z);
+    return true;
+}
+
+FUNC(now)
+{
+    *out = tval_in_zone(call_run(c)->now, call_zone(c, STR("Local")));
+    return true;
+}
+
+FUNC(now_seconds)
+{
+    *out = tval_float((double)wire_time_to_ms(call_run(c)->now) / 1000.0);
+    return true;
+}
+
+FUNC(since)
+{
+    *out = tval_duration(wire_time_sub_ns(call_run(c)->now, args[0].v.time.t));
+    return true;
+}
+
+FUNC(must_to_date)
+{
+    struct go_time t;
+    if (!go_time_parse(args[0].v.s, args[1].v.s, &t, err))
+        return false;
+    *out = tval_from_go_time(c->arena, &t);
+    return true;
+}
+
+FUNC(to_date)
+{
+    struct err ignored = { 0 };
+    if (!must_to_date(c, args, args_count, out, &ignored))
+        *out = tval_at_time(WIRE_TIME_ZERO, 0);
+    return true;
+}
+
+FUNC(parse_duration)
+{
+    int64_t ms;
+    if (!duration_parse_signed(args[0].v.s, &ms, err))
+        return false;
+    *out = tval_float((double)ms / 1000.0);
+    return true;
+}
+
+const struct func func_rows_time[] = {
+    { STR_INIT("date"), FUNC_ALERTMANAGER, "st", date, FUNC_PLAIN },
+    { STR_INIT("mustToDate"), FUNC_ALERTMANAGER, "ss", must_to_date, FUNC_PLAIN },
+    { STR_INIT("now"), FUNC_ALERTMANAGER, "", now, FUNC_PLAIN },
+    { STR_INIT("now"), FUNC_PROMETHEUS, "", now_seconds, FUNC_PLAIN },
+    { STR_INIT("parseDuration"), FUNC_PROMETHEUS, "s", parse_duration, FUNC_PLAIN },
+    { STR_INIT("since"), FUNC_ALERTMANAGER, "t", since, FUNC_PLAIN },
+    { STR_INIT("toDate"), FUNC_ALERTMANAGER, "ss", to_date, FUNC_PLAIN },
+    { STR_INIT("tz"), FUNC_ALERTMANAGER, "st", tz, FUNC_PLAIN },
+    { .name = { 0 } },
+};

@@ -1,0 +1,292 @@
+/* The encodings that make a value safe in each context of an HTML document.
+ *
+ * The output has to equal that of Alertmanager, so the choice of characters and the spelling of
+ * their escapes are those that can be observed in Go's html/template. Where a language has no
+ * escapes, as in CSS values and attribute names, a value passes unchanged or is replaced. */
+#include "model/template/html_int.h"
+
+#include "base/utf8.h"
+
+static bool in_set(const char *set, rune r)
+{
+    return r != 0 && r < 0x80 && strchr(set, (int)r) != NULL;
+}
+
+/* ---- Character references ---- */
+
+static const struct {
+    uint8_t group;
+    char text[7];
+} references[256] = {
+    ['\0'] = { ENCODE_DELIMITERS, "\xef\xbf\xbd" }, /* U+FFFD */
+    ['"'] = { ENCODE_DELIMITERS, "&#34;" },         ['\''] = { ENCODE_DELIMITERS, "&#39;" },
+    ['<'] = { ENCODE_DELIMITERS, "&lt;" },          ['>'] = { ENCODE_DELIMITERS, "&gt;" },
+    ['&'] = { ENCODE_AMPERSAND, "&amp;" },          ['+'] = { ENCODE_PLUS, "&#43;" },
+    ['\t'] = { ENCODE_UNQUOTED, "&#9;" },           ['\n'] = { ENCODE_UNQUOTED, "&#10;" },
+    ['\v'] = { ENCODE_UNQUOTED, "&#11;" },          ['\f'] = { ENCODE_UNQUOTED, "&#12;" },
+    ['\r'] = { ENCODE_UNQUOTED, "&#13;" },          [' '] = { ENCODE_UNQUOTED, "&#32;" },
+    ['='] = { ENCODE_UNQUOTED, "&#61;" },           ['`'] = { ENCODE_UNQUOTED, "&#96;" },
+};
+
+static void replace_bytes(struct buf *out, struct str s, unsigned groups)
+{
+    size_t copied = 0;
+    for (size_t i = 0; i < s.n; i++) {
+        if (LIKELY(!(references[(uint8_t)s.p[i]].group & groups)))
+            continue;
+        buf_append(out, s.p + copied, i - copied);
+        buf_c(out, references[(uint8_t)s.p[i]].text);
+        copied = i + 1;
+    }
+    buf_str(out, str_from(s, copied));
+}
+
+void html_encode_references(struct buf *out, struct str s, unsigned groups)
+{
+    if (!(groups & ENCODE_UNQUOTED)) {
+        replace_bytes(out, s, groups);
+        return;
+    }
+
+    /* Old browsers also end an unquoted value at NUL, invalid UTF-8 and noncharacters. */
+    for (size_t at = 0, size; at < s.n; at += size) {
+        rune r = utf8_decode(str_from(s, at), &size);
+        if (r == 0 || (r >= 0xFDD0 && r <= 0xFDEF) || (r >= 0xFFF0 && r <= 0xFFFF))
+            buf_printf(out, "&#x%x;", r ? r : RUNE_ERROR);
+        else
+            replace_bytes(out, str_sub(s, at, size), groups);
+    }
+}
+
+void escape_html(struct buf *out, struct str s)
+{
+    replace_bytes(out, s, ENCODE_DELIMITERS | ENCODE_AMPERSAND);
+}
+
+/* ---- URLs ---- */
+
+/* The punctuation of RFC 3986, section 2. ' ( and ) are missing, because they delimit URLs in HTML
+ * and CSS. */
+enum { URL_UNRESERVED = 1, URL_RESERVED = 2, URL_COMMA = 4 };
+static const uint8_t url_punctuation[256] = {
+    ['-'] = URL_UNRESERVED, ['.'] = URL_UNRESERVED, ['_'] = URL_UNRESERVED, ['~'] = URL_UNRESERVED,
+    [':'] = URL_RESERVED,   ['/'] = URL_RESERVED,   ['?'] = URL_RESERVED,   ['#'] = URL_RESERVED,
+    ['['] = URL_RESERVED,   [']'] = URL_RESERVED,   ['@'] = URL_RESERVED,   ['!'] = URL_RESERVED,
+    ['$'] = URL_RESERVED,   ['&'] = URL_RESERVED,   ['*'] = URL_RESERVED,   ['+'] = URL_RESERVED,
+    [';'] = URL_RESERVED,   ['='] = URL_RESERVED,   [','] = URL_COMMA,
+};
+
+/* Percent-encodes all but letters, digits and the given classes of punctuation. If reserved
+ * characters are allowed, s is already a URL, and its own percent-encodings stay as well. */
+static void percent_encode(struct buf *out, struct str s, unsigned allowed)
+{
+    static const char hex[] = "0123456789abcdef";
+    size_t copied = 0;
+    for (size_t i = 0; i < s.n; i++) {
+        unsigned c = (uint8_t)s.p[i];
+        if ((c | 0x20) - 'a' < 26 || c - '0' < 10 || (url_punctuation[c] & allowed))
+            continue;
+        if (c == '%' && (allowed & URL_RESERVED) && i + 2 < s.n && ascii_is_xdigit(s.p[i + 1]) &&
+            ascii_is_xdigit(s.p[i + 2]))
+            continue;
+
+        const char escape[] = { '%', hex[c >> 4], hex[c & 15] };
+        buf_append(out, s.p + copied, i - copied);
+        buf_append(out, escape, sizeof escape);
+        copied = i + 1;
+    }
+    buf_str(out, str_from(s, copied));
+}
+
+void html_encode_url(struct buf *out, struct str s)
+{
+    percent_encode(out, s, URL_UNRESERVED | URL_RESERVED | URL_COMMA);
+}
+
+void html_encode_url_component(struct buf *out, struct str s)
+{
+    percent_encode(out, s, URL_UNRESERVED);
+}
+
+void html_encode_srcset_url(struct buf *out, struct str s)
+{
+    percent_encode(out, s, URL_UNRESERVED | URL_RESERVED);
+}
+
+bool html_url_is_allowed(struct str url)
+{
+    size_t n = 0;
+    while (n < url.n && url.p[n] != ':' && url.p[n] != '/')
+        n++;
+    if (n == url.n || url.p[n] == '/')
+        return true;
+
+    struct str scheme = str_of(url.p, n);
+    return str_eq_nocase(scheme, STR("http")) || str_eq_nocase(scheme, STR("https")) ||
+           str_eq_nocase(scheme, STR("mailto"));
+}
+
+/* Returns the offset of the first byte from `at` on that is not white space, or that is if `space`
+ * is false. */
+static size_t skip_while(struct str s, size_t at, bool space)
+{
+    while (at < s.n && in_set("\t\n\f\r ", (uint8_t)s.p[at]) == space)
+        at++;
+    return at;
+}
+
+void html_encode_srcset(struct buf *out, struct str s)
+{
+    const char *separator = "";
+    for (struct str entry; str_split(&s, ',', &entry); separator = ",") {
+        size_t url_start = skip_while(entry, 0, true),
+               url_end = skip_while(entry, url_start, false);
+        struct str url = str_sub(entry, url_start, url_end - url_start);
+
+        /* A descriptor is something like "2x" or "640w". */
+        size_t at = skip_while(entry, url_end, true);
+        while (at < entry.n && ascii_is_alnum(entry.p[at]))
+            at = skip_while(entry, at + 1, true);
+
+        buf_c(out, separator);
+        if (at < entry.n || !html_url_is_allowed(url)) {
+            buf_c(out, "#" HTML_REJECTED);
+            continue;
+        }
+        buf_str(out, str_sub(entry, 0, url_start));
+        html_encode_srcset_url(out, url);
+        buf_str(out, str_from(entry, url_end));
+    }
+}
+
+/* ---- JavaScript ---- */
+
+void html_encode_js_literal(struct buf *out, struct str s, enum html_state state)
+{
+    static const char short_escapes[] = { ['\t'] = 't', ['\n'] = 'n', ['\f'] = 'f', ['\r'] = 'r' };
+    const char *numeric = state == CONTENT_JS_TEMPLATE ? "\"&'+<>`${}"
+                          : state == CONTENT_JS_REGEX  ? "\"&'+<>"
+                                                       : "\"&'+<>`";
+    const char *prefixed = state == CONTENT_JS_REGEX ? "\\/$()*-.?[]^{|}" : "\\/";
+
+    /* Two slashes with nothing between them would start a comment. */
+    if (state == CONTENT_JS_REGEX && s.n == 0)
+        buf_c(out, "(?:)");
+
+    for (size_t at = 0, size; at < s.n; at += size) {
+        rune r = utf8_decode(str_from(s, at), &size);
+        if (r < sizeof short_escapes && short_escapes[r])
+            buf_printf(out, "\\%c", short_escapes[r]);
+        else if (r < ' ' || r == 0x2028 || r == 0x2029 || in_set(numeric, r))
+            buf_printf(out, "\\u%04x", r);
+        else if (in_set(prefixed, r))
+            buf_printf(out, "\\%c", (char)r);
+        else
+            buf_append(out, s.p + at, size);
+    }
+}
+
+bool html_encode_js_value(struct buf *out, const struct tval *v, struct err *err)
+{
+    /* A value with a String method is that string. A time has a JSON form of its own. */
+    if (v->class && v->class->string && v->kind != TVAL_TIME) {
+        struct buf text = { .limit_bytes = out->limit_bytes };
+        v->class->string(v, &text);
+        const struct tval string = tval_str(buf_view(&text));
+        bool ok = tval_json(&string, out, err);
+        out->overflow |= text.overflow;
+        buf_deinit(&text);
+        return ok;
+    }
+
+    /* Spaces keep a number or a keyword from joining the token next to it. */
+    bool collection = v->kind == TVAL_LIST || v->kind == TVAL_MAP;
+    bool delimited = collection
+                         ? v->v.ref.p != NULL
+                         : v->kind == TVAL_STR || v->kind == TVAL_STRUCT || v->kind == TVAL_TIME;
+    const char *padding = delimited ? "" : " ";
+    size_t start = out->n;
+    struct err cause;
+    buf_c(out, padding);
+    if (tval_json(v, out, &cause)) {
+        buf_c(out, padding);
+        return true;
+    }
+    if (cause.code == ERR_LIMIT)
+        return err_copy(err, &cause);
+
+    /* JSON has no NaN, infinity or complex number. The message contains no part of a string. */
+    buf_truncate(out, start);
+    buf_printf(out, " /* %s */null ", cause.text);
+    return true;
+}
+
+/* ---- CSS ---- */
+
+void html_encode_css_string(struct buf *out, struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        rune c = (uint8_t)s.p[i];
+        if (c == '\\') {
+            buf_c(out, "\\\\");
+        } else if (c == 0 || in_set("\t\n\f\r\"&'()+/:;<>{}", c)) {
+            /* A hexadecimal escape takes in following digits and one white space character. */
+            bool needs_end =
+                i + 1 == s.n || in_set("0123456789abcdefABCDEF\t\n\f\r ", (uint8_t)s.p[i + 1]);
+            buf_printf(out, "\\%x%s", c, needs_end ? " " : "");
+        } else {
+            buf_byte(out, s.p[i]);
+        }
+    }
+}
+
+/* Returns true if the letters of s, in lower case and without other characters, contain word. */
+static bool letters_contain(struct str s, struct str word)
+{
+    char window[16] = { 0 };
+    ASSERT(word.n <= sizeof window);
+    for (size_t i = 0; i < s.n; i++) {
+        if (!ascii_is_alpha(s.p[i]))
+            continue;
+        memmove(window, window + 1, word.n - 1);
+        window[word.n - 1] = ascii_lower(s.p[i]);
+        if (str_eq(str_of(window, word.n), word))
+            return true;
+    }
+    return false;
+}
+
+void html_encode_css_value(struct buf *out, struct str s)
+{
+    /* expression and -moz-binding run scripts in old browsers. -- is a part of <!-- and -->. */
+    bool safe = !letters_contain(s, STR("expression")) && !letters_contain(s, STR("mozbinding")) &&
+                !str_contains(s, STR("--"));
+    for (size_t i = 0; safe && i < s.n; i++)
+        safe = s.p[i] != '\0' && !in_set("\"'()/;<>@[\\]`{}", (uint8_t)s.p[i]);
+    buf_str(out, safe ? s : STR(HTML_REJECTED));
+}
+
+/* ---- Names ---- */
+
+void html_encode_name(struct buf *out, struct str s)
+{
+    /* Attributes with plain values that affect what a page loads, runs or submits. */
+    static const char *const sensitive[] = {
+        "async",          "challenge", "charset",  "content",     "crossorigin",
+        "defer",          "enctype",   "form",     "formenctype", "formmethod",
+        "formnovalidate", "keytype",   "language", "method",      "novalidate",
+        "pattern",        "rel",       "sandbox",  "srcdoc",      "type",
+        "value",          NULL,
+    };
+
+    size_t start = out->n, n = 0;
+    for (; n < s.n && ascii_is_alnum(s.p[n]); n++)
+        buf_byte(out, ascii_lower(s.p[n]));
+
+    struct str name = str_from(buf_view(out), start);
+    if (n == 0 || n < s.n || html_attribute_content(name) != CONTENT_PLAIN ||
+        str_is_one_of(name, sensitive)) {
+        buf_truncate(out, start);
+        buf_c(out, HTML_REJECTED);
+    }
+}

@@ -1,0 +1,101 @@
+#include "rules/notifier/alerting_config.h"
+
+#include "discovery/target_address.h"
+#include "model/config_types.h"
+#include "model/relabel_config.h"
+
+#define API_VERSION "v2"
+
+static bool read_api_version(struct binding *b, struct str text, void *out, struct err *err)
+{
+    (void)b;
+    if (!str_eq(text, STR(API_VERSION)))
+        return err_set(err, ERR_INVALID,
+                       "expected Alertmanager api version to be one of [" API_VERSION
+                       "] but got %.*s",
+                       STR_ARG(text));
+    *(struct str *)out = text;
+    return true;
+}
+
+static const struct bind_scalar api_version_scalar = {
+    .size = sizeof(struct str),
+    .parse = read_api_version,
+};
+
+static const struct bind alertmanager_fields[] = {
+    BIND_INLINE(struct alertmanager_config, http, &http_client_config_inline_bind),
+    BIND_POINTER(struct alertmanager_config, sigv4, "sigv4", "Signing for AWS.", &sigv4_config_bind,
+                 .afresh = true),
+    BIND_STR(struct alertmanager_config, scheme, "scheme", "http or https.", .fallback = "http"),
+    BIND_STR(struct alertmanager_config, path_prefix, "path_prefix", "Before the path of the API."),
+    BIND_SCALAR(struct alertmanager_config, timeout_ms, "timeout", "Of a request.",
+                &duration_scalar, .fallback = "10s"),
+    BIND_SCALAR(struct alertmanager_config, api_version, "api_version", "v2.", &api_version_scalar,
+                .fallback = API_VERSION, .always = true),
+    BIND_RELABEL(struct alertmanager_config, relabel, "relabel_configs",
+                 "Rules for the Alertmanagers found."),
+    BIND_RELABEL(struct alertmanager_config, alert_relabel, "alert_relabel_configs",
+                 "Rules for alerts sent to these."),
+    BIND_INLINE(struct alertmanager_config, discovery, &discovery_configs_bind),
+};
+
+static bool alertmanager_check(struct binding *b, void *object, struct err *err)
+{
+    struct alertmanager_config *c = object;
+    if (!discovery_configs_check(&c->discovery, err) || !http_client_config_check(b, &c->http, err))
+        return false;
+    if (c->sigv4 && (c->http.basic_auth || c->http.authorization || c->http.oauth2))
+        return err_set(
+            err, ERR_INVALID,
+            "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
+    return (c->relabel_count || static_targets_check(&c->discovery, err)) &&
+           relabel_rules_check_null(c->relabel, c->relabel_count,
+                                    "empty or null Alertmanager target relabeling rule", err) &&
+           relabel_rules_check_null(c->alert_relabel, c->alert_relabel_count,
+                                    "empty or null Alertmanager alert relabeling rule", err);
+}
+
+static const struct bind_type alertmanager_bind =
+    BIND_TYPE("config.AlertmanagerConfig", struct alertmanager_config, alertmanager_fields,
+              .title = "alertmanager_config", .check = alertmanager_check,
+              .line_offset = offsetof(struct alertmanager_config, line),
+              .null_offset = offsetof(struct alertmanager_config, is_null));
+
+static const struct bind alerting_fields[] = {
+    BIND_RELABEL(struct alerting_config, alert_relabel, "alert_relabel_configs",
+                 "Rules for every alert."),
+    BIND_LIST(struct alerting_config, alertmanagers, "alertmanagers", "Where alerts are sent.",
+              &alertmanager_bind, .go_type = "config.AlertmanagerConfigs"),
+};
+
+static bool alerting_check(struct binding *b, void *object, struct err *err)
+{
+    const struct alerting_config *c = object;
+    (void)b;
+    return relabel_rules_check_null(c->alert_relabel, c->alert_relabel_count,
+                                    "empty or null alert relabeling rule", err);
+}
+
+const struct bind_type alerting_config_bind =
+    BIND_TYPE("config.plain", struct alerting_config, alerting_fields, .title = "alerting",
+              .check = alerting_check);
+
+bool alerting_config_finish(struct alerting_config *c, enum name_validation names, struct str base,
+                            struct arena *a, struct err *err)
+{
+    if (!relabel_rules_finish(c->alert_relabel, c->alert_relabel_count, names, err))
+        return false;
+    for (size_t i = 0; i < c->alertmanagers_count; i++) {
+        struct alertmanager_config *am = &c->alertmanagers[i];
+        if (am->is_null)
+            return err_set_at(err, ERR_INVALID, am->line, 0,
+                              "empty or null section in alertmanagers");
+        if (!relabel_rules_finish(am->alert_relabel, am->alert_relabel_count, names, err) ||
+            !relabel_rules_finish(am->relabel, am->relabel_count, names, err))
+            return false;
+        http_client_config_resolve(&am->http, base, a);
+        discovery_configs_resolve(&am->discovery, base, a);
+    }
+    return true;
+}

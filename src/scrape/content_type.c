@@ -1,0 +1,61 @@
+#include "scrape/content_type_int.h"
+
+#include "base/utf8.h"
+#include "io/http/header.h"
+
+static bool syntax_of(struct str media_type, enum expfmt_syntax *syntax)
+{
+    static const struct {
+        struct str type;
+        enum expfmt_syntax syntax;
+    } types[] = {
+        { STR_INIT("application/openmetrics-text"), EXPFMT_SYNTAX_OPENMETRICS },
+        { STR_INIT("application/vnd.google.protobuf"), EXPFMT_SYNTAX_PROTOBUF },
+        { STR_INIT("text/plain"), EXPFMT_SYNTAX_TEXT },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(types); i++) {
+        if (str_eq(media_type, types[i].type)) {
+            *syntax = types[i].syntax;
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum expfmt_syntax syntax_of_protocol(enum scrape_protocol p)
+{
+    return p == SCRAPE_PROTO ? EXPFMT_SYNTAX_PROTOBUF
+           : p == SCRAPE_OPENMETRICS_1_0_0 || p == SCRAPE_OPENMETRICS_0_0_1
+               ? EXPFMT_SYNTAX_OPENMETRICS
+               : EXPFMT_SYNTAX_TEXT;
+}
+
+bool content_syntax(const struct scrape_config *config, struct str content_type, struct arena *a,
+                    enum expfmt_syntax *syntax, struct err *err)
+{
+    struct http_media_type media;
+    struct err why = { 0 };
+    bool parsed = content_type.n && http_media_type_parse(a, content_type, &media, &why);
+    if (parsed && syntax_of(media.type, syntax))
+        return true;
+    if (config->has_fallback_protocol) {
+        *syntax = syntax_of_protocol(config->fallback_protocol);
+        return true;
+    }
+    struct str shown = go_quote_in(a, content_type);
+    if (content_type.n == 0)
+        err_set(err, ERR_INVALID,
+                "non-compliant scrape target sending blank Content-Type and no "
+                "fallback_scrape_protocol "
+                "specified for target");
+    else if (!parsed)
+        err_set(err, ERR_INVALID,
+                "cannot parse Content-Type %.*s and no fallback_scrape_protocol for target\n%.*s",
+                STR_ARG(shown), STR_ARG(err_text(&why)));
+    else
+        err_set(err, ERR_INVALID,
+                "received unsupported Content-Type %.*s and no fallback_scrape_protocol specified "
+                "for target",
+                STR_ARG(shown));
+    return false;
+}

@@ -1,0 +1,242 @@
+/* Reading alerts. The JSON reader walks the body once; labels and annotations of one alert are collected in two arrays that
+ * are used again for the next, and copied to the arena once their number is known.
+ *
+ * Members are matched as Go's encoding/json does, without regard to case; the last of equal members wins, and sets add up.
+ * Bounds: the body's size (the server's), PAIRS_MAX pairs in one set. */
+#include "server/api/alerts_decode.h"
+
+#include "base/buf.h"
+#include "base/json/reader.h"
+#include "base/url/url.h"
+#include "base/utf8.h"
+#include "server/api/time_param.h"
+
+#define PAIRS_MAX 4096
+
+struct pairs {
+    struct label *v;
+    size_t n, capacity;
+};
+
+struct posted {
+    bool has_labels, has_starts, has_ends;
+    struct wire_time starts_at, ends_at;
+    int32_t starts_offset_s, ends_offset_s;
+    struct str generator_url;
+};
+
+struct reading {
+    struct json_reader json;
+    struct arena *arena;
+    const struct alerts_in_rules *rules;
+    struct pairs labels, annotations;
+    struct buf errors;
+    struct alerts_in *out;
+    struct alert_spec *specs;
+    size_t capacity;
+};
+
+/* What url.ParseRequestURI takes, once the fragment is cut off. Of a query, which may be as long as a rule, it asks only that
+ * it has no control character. */
+static bool uri_valid(struct arena *a, struct str s)
+{
+    struct http_url url;
+    struct err err;
+    s = str_sub(s, 0, str_find_byte(s, '#'));
+    for (size_t i = 0; i < s.n; i++)
+        if ((unsigned char)s.p[i] < ' ' || s.p[i] == 0x7f)
+            return false;
+    return http_url_parse_request(a, str_sub(s, 0, str_find_byte(s, '?')), &url, &err);
+}
+
+/* False: it is null. */
+static bool pairs_read(struct reading *r, struct pairs *ps)
+{
+    struct json_reader *j = &r->json;
+    struct str key;
+    if (jr_take_null(j)) {
+        ps->n = 0;
+        return false;
+    }
+    jr_object(j);
+    while (jr_member(j, &key)) {
+        struct str value = STR_EMPTY;
+        if (!jr_take_null(j))
+            jr_str(j, &value);
+        if (ps->n == PAIRS_MAX)
+            return jr_fail(j, "more than %d pairs in one set", PAIRS_MAX);
+        ARENA_RESERVE(r->arena, ps->v, ps->capacity, ps->n + 1);
+        ps->v[ps->n++] = (struct label){ key, value };
+    }
+    return true;
+}
+
+static bool posted_read(struct reading *r, struct posted *p)
+{
+    struct json_reader *j = &r->json;
+    struct str key;
+    r->annotations.n = r->labels.n = 0;
+    jr_object(j);
+    while (jr_member(j, &key)) {
+        if (str_eq_nocase(key, STR("labels")))
+            p->has_labels = pairs_read(r, &r->labels);
+        else if (str_eq_nocase(key, STR("annotations")))
+            pairs_read(r, &r->annotations);
+        else if (str_eq_nocase(key, STR("startsAt")))
+            p->has_starts = api_datetime_read(j, &p->starts_at, &p->starts_offset_s) &&
+                            !wire_time_is_zero(p->starts_at);
+        else if (str_eq_nocase(key, STR("endsAt")))
+            p->has_ends = api_datetime_read(j, &p->ends_at, &p->ends_offset_s) &&
+                          !wire_time_is_zero(p->ends_at);
+        else if (str_eq_nocase(key, STR("generatorURL")) && jr_peek(j) != JR_NULL)
+            jr_str(j, &p->generator_url);
+        else
+            jr_skip(j);
+    }
+    return !j->failed;
+}
+
+/* Annotations may have empty values; labels_normalize would drop them. */
+static struct labels sorted_annotations(struct pairs *ps)
+{
+    for (size_t i = 1; i < ps->n; i++) {
+        struct label one = ps->v[i];
+        size_t k = i;
+        for (; k > 0 && str_cmp(ps->v[k - 1].name, one.name) > 0; k--)
+            ps->v[k] = ps->v[k - 1];
+        ps->v[k] = one;
+    }
+    size_t n = 0;
+    for (size_t i = 0; i < ps->n; i++) {
+        if (n && str_eq(ps->v[n - 1].name, ps->v[i].name))
+            n--;
+        ps->v[n++] = ps->v[i];
+    }
+    return (struct labels){ ps->v, n };
+}
+
+static bool set_valid(struct labels ls, const char *what, bool classic, struct err *err)
+{
+    for (size_t i = 0; i < ls.n; i++) {
+        bool named =
+            classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
+        if (named && utf8_valid(ls.v[i].value))
+            continue;
+        return err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what,
+                       named ? "value" : "name",
+                       go_quoted(named ? ls.v[i].value : ls.v[i].name).text);
+    }
+    return true;
+}
+
+static bool alert_valid(const struct alert_spec *spec, bool classic, struct err *err)
+{
+    if (wire_time_cmp(spec->ends_at, spec->starts_at) < 0)
+        return err_set(err, ERR_INVALID, "start time must be before end time");
+    if (!set_valid(spec->labels, "label set", classic, err))
+        return false;
+    if (spec->labels.n == 0)
+        return err_set(err, ERR_INVALID, "at least one label pair required");
+    return set_valid(spec->annotations, "annotations", classic, err);
+}
+
+static struct labels pairs_keep(struct arena *a, struct labels ls)
+{
+    if (ls.n == 0)
+        return (struct labels){ 0 };
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    memcpy(v, ls.v, ls.n * sizeof *v);
+    return (struct labels){ v, ls.n };
+}
+
+static void alert_make(struct reading *r, const struct posted *p)
+{
+    const struct alerts_in_rules *rules = r->rules;
+    struct alert_spec spec = {
+        .labels = labels_normalize(r->labels.v, r->labels.n),
+        .annotations = sorted_annotations(&r->annotations),
+        .generator_url = p->generator_url,
+        .source = alert_source_of_url(p->generator_url),
+        .updated_at = rules->now,
+        .starts_at = p->starts_at,
+        .ends_at = p->ends_at,
+        .starts_offset_s = p->starts_offset_s,
+        .ends_offset_s = p->ends_offset_s,
+    };
+    if (!p->has_starts) {
+        spec.starts_at = p->has_ends ? p->ends_at : rules->now;
+        spec.starts_offset_s = p->has_ends ? p->ends_offset_s : 0;
+    }
+    if (!p->has_ends) {
+        spec.ends_at = wire_time_add_ms(rules->now, rules->resolve_timeout_ms);
+        spec.ends_offset_s = 0;
+        spec.timeout = true;
+    }
+    if (wire_time_cmp(spec.ends_at, rules->now) > 0)
+        r->out->firing++;
+    else
+        r->out->resolved++;
+    struct err err = { 0 };
+    if (!alert_valid(&spec, rules->classic_names, &err)) {
+        r->out->invalid++;
+        if (r->errors.n)
+            buf_byte(&r->errors, '\n');
+        buf_str(&r->errors, err_text(&err));
+        return;
+    }
+    spec.labels = pairs_keep(r->arena, spec.labels);
+    spec.annotations = pairs_keep(r->arena, spec.annotations);
+    ARENA_RESERVE(r->arena, r->specs, r->capacity, r->out->specs_count + 1);
+    r->out->specs = r->specs;
+    r->specs[r->out->specs_count++] = spec;
+}
+
+/* The first objection of the framework to one alert: it refuses the whole body for it. */
+static void check_posted(struct reading *r, const struct posted *p, size_t index,
+                         struct api_refusal *first)
+{
+    struct arena *a = r->arena;
+    if (p->generator_url.n && !uri_valid(a, p->generator_url))
+        api_refuse(first, 422, 601,
+                   arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index,
+                                api_quoted(a, p->generator_url)));
+    else if (!p->has_labels)
+        api_refuse(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
+}
+
+static bool walk(struct reading *r, struct str body, struct api_refusal *refusal)
+{
+    struct json_reader *j = &r->json;
+    struct api_refusal first = { 0 };
+    struct err err = { 0 };
+    json_reader_init(j, body, r->arena);
+    bool is_list = !jr_take_null(j) && jr_array(j); /* null is Go's empty one */
+    for (size_t index = 0; is_list && jr_element(j); index++) {
+        struct posted p = { 0 };
+        if (!posted_read(r, &p))
+            break;
+        if (!first.status)
+            check_posted(r, &p, index, &first);
+        if (!first.status)
+            alert_make(r, &p);
+    }
+    if (!jr_finish_first(j, &err))
+        return api_refuse(
+            refusal, 400, 400,
+            arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
+    return !first.status || api_refuse(refusal, first.status, first.code, first.message);
+}
+
+bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules,
+                     struct alerts_in *out, struct api_refusal *refusal)
+{
+    *out = (struct alerts_in){ 0 };
+    if (str_trim(body).n == 0)
+        return api_refuse(refusal, 422, 602, STR("alerts in body is required"));
+    struct reading r = { .arena = a, .rules = rules, .out = out };
+    bool ok = walk(&r, body, refusal);
+    if (ok)
+        out->errors = arena_str(a, buf_view(&r.errors));
+    buf_deinit(&r.errors);
+    return ok;
+}

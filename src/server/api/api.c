@@ -1,0 +1,191 @@
+/* What the handlers of both APIs share: the end of a call, answers as JSON, questions to the backend, parameters. */
+#include "server/api/api.h"
+
+#include "base/crypto/hash.h"
+#include "base/json/writer.h"
+#include "base/log.h"
+#include "base/regex/effort.h"
+#include "server/api/v1.h"
+#include "server/config/config.h"
+
+/* ---- answers ---- */
+
+void api_finish(struct api_call *c)
+{
+    api_v1_end(c);
+    config_release(c->config);
+    c->config = NULL;
+    c->finish(c);
+}
+
+void api_answer_json(struct api_call *c, int status, struct str body)
+{
+    http_response_text(c->res, status, STR("application/json"), body);
+    api_finish(c);
+}
+
+static void answer_written(struct api_call *c, int status)
+{
+    http_response_set_header(c->res, STR("Content-Type"), STR("application/json"));
+    api_answer_empty(c, status);
+}
+
+void api_body_begin(struct api_call *c, struct json_writer *w)
+{
+    json_writer_init(w, &c->res->body);
+}
+
+void api_body_end(struct api_call *c)
+{
+    buf_byte(&c->res->body, '\n');
+    answer_written(c, 200);
+}
+
+/* Of the body, not of a version: silences and the clock have a say in it, and the next request may reach another replica. Weak, since the
+ * body may yet be packed. */
+void api_body_end_tagged(struct api_call *c)
+{
+    buf_byte(&c->res->body, '\n');
+    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"",
+                                  (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
+    http_response_header(c->res, STR("ETag"), tag);
+    if (str_contains(http_request_header(c->req, STR("If-None-Match")),
+                     str_from(tag, strlen("W/")))) {
+        buf_reset(&c->res->body);
+        api_answer_empty(c, 304);
+    } else {
+        answer_written(c, 200);
+    }
+}
+
+void api_answer_string(struct api_call *c, int status, struct str text)
+{
+    struct json_writer w;
+    api_body_begin(c, &w);
+    jw_str(&w, text);
+    buf_byte(w.out, '\n');
+    answer_written(c, status);
+}
+
+bool api_answer_bad(struct api_call *c, struct str text)
+{
+    api_answer_string(c, 400, text);
+    return false;
+}
+
+void api_answer_failure(struct api_call *c, int status, const char *what, struct str why)
+{
+    log_error(what, LOG_STR("component", STR("api")), LOG_STR("version", STR("v2")),
+              LOG_STR("path", c->req->path), LOG_STR("method", c->req->method),
+              LOG_STR("err", why));
+    api_answer_string(c, status, why);
+}
+
+void api_answer_empty(struct api_call *c, int status)
+{
+    c->res->status = status;
+    api_finish(c);
+}
+
+bool api_answer_error(struct api_call *c, int status, struct str text)
+{
+    http_answer_error(c->res, status, text);
+    api_finish(c);
+    return false;
+}
+
+void api_answer_refusal(struct api_call *c, const struct api_refusal *r)
+{
+    struct json_writer w;
+    api_body_begin(c, &w);
+    jw_object(&w);
+    jw_kv_i64(&w, STR("code"), r->code);
+    jw_kv(&w, STR("message"), r->message);
+    jw_object_end(&w);
+    answer_written(c, r->status);
+}
+
+void api_answer_pull(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg))
+{
+    if (!http_header_get(c->res->headers, c->res->headers_count, STR("Content-Type")).n)
+        http_response_header(c->res, STR("Content-Type"), STR("application/json"));
+    c->res->pull = pull;
+    c->res->pull_arg = arg;
+    c->res->pull_end = end;
+    api_answer_empty(c, 200);
+}
+
+void api_write_labels(struct json_writer *w, struct str key, struct labels ls)
+{
+    jw_key(w, key);
+    labels_write_json(w, ls);
+}
+
+void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
+{
+    jw_key(w, key);
+    buf_byte(w->out, '"');
+    rfc3339_write_ms(w->out, t);
+    buf_byte(w->out, '"');
+    w->need_comma = true;
+}
+
+void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api_ask *q))
+{
+    c->ask.what = what;
+    c->ask.done = done;
+    c->ask.user = c;
+    c->ask.arena = c->req->arena;
+    c->ask.now = c->agreed;
+    c->api->backend.ask(c->api->backend.arg, &c->ask);
+}
+
+bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state))
+{
+    if (q->ok)
+        return true;
+    if (end)
+        end(q->state);
+    api_answer_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : status, err_text(&q->err));
+    return false;
+}
+
+/* ---- parameters ---- */
+
+bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
+{
+    static const struct str truths[] = {
+        STR_INIT("1"),       STR_INIT("t"),        STR_INIT("true"), STR_INIT("y"),
+        STR_INIT("yes"),     STR_INIT("ok"),       STR_INIT("on"),   STR_INIT("enabled"),
+        STR_INIT("checked"), STR_INIT("selected"),
+    };
+    struct str value = http_param_last(&c->params, name);
+    if (value.n == 0)
+        return fallback;
+    for (size_t i = 0; i < ARRAY_LEN(truths); i++)
+        if (str_eq_nocase(value, truths[i]))
+            return true;
+    return false;
+}
+
+bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out, struct err *err)
+{
+    struct arena *a = c->req->arena;
+    const struct str_list texts = http_param_all(a, &c->params, name);
+    size_t effort = 0;
+    *out = (struct matchers){ .v = arena_alloc_array(a, texts.n, sizeof *out->v) };
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) ||
+            !regex_spend(&effort, out->v[out->n++].re, err)) {
+            matchers_deinit(out);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool api_param_filter(struct api_call *c, struct matchers *out)
+{
+    struct err err = { 0 };
+    return api_param_matchers(c, STR("filter"), out, &err) || api_answer_bad(c, err_text(&err));
+}

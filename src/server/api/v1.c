@@ -1,0 +1,192 @@
+/* The way to an endpoint of /api/v1. Each stands in a file of v1/, and has a row in v1/routes_int.h. */
+#include "server/api/v1.h"
+
+#include "server/api/v1/v1_int.h"
+
+#define ROW(methods, path, handler, flags, ...) { { (methods), (path) }, (handler), (flags) },
+static const struct api_route routes[] = { V1_ROUTES(ROW) };
+
+static void others_handle(struct api_call *c);
+
+/* Before those, with api_v1.others: a querier over other stores says whatever those say. */
+static const struct api_route others[] = {
+    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, 0 },
+    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, 0 },
+    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, 0 },
+    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, 0 },
+};
+
+static void others_work(struct api_call *c)
+{
+    struct str_list warnings = { 0 };
+    struct buf data = { 0 };
+    struct json_writer w;
+    struct err err;
+    json_writer_init(&w, &data);
+    if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w,
+                      &warnings, &err))
+        v1_answer(c, buf_view(&data), &warnings);
+    else
+        v1_bad(c, "%s", err.text);
+    buf_deinit(&data);
+}
+
+static void others_handle(struct api_call *c)
+{
+    v1_run(c, others_work);
+}
+
+bool v1_is_served(const struct api_v1 *v, unsigned flags)
+{
+    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) |
+                            (v->replay ? 0 : V1_FULL);
+    return !(flags & absent);
+}
+
+static void cross_origin(const struct api_v1 *v, const struct http_request *req,
+                         struct http_response *res)
+{
+    struct str origin = http_request_header(req, STR("Origin"));
+    if (v->no_cors)
+        return;
+    http_response_header(res, STR("Vary"), STR("Origin"));
+    if (origin.n == 0)
+        return;
+    http_response_header(res, STR("Access-Control-Allow-Headers"),
+                         STR("Accept, Authorization, Content-Type, Origin"));
+    http_response_header(res, STR("Access-Control-Allow-Methods"), STR("GET, POST, OPTIONS"));
+    http_response_header(res, STR("Access-Control-Expose-Headers"), STR("Date"));
+    if (!v->cors_origin || regex_match(v->cors_origin, origin))
+        http_response_header(res, STR("Access-Control-Allow-Origin"), origin);
+}
+
+static void answer_unrouted(struct api_call *c, enum http_route_result found)
+{
+    http_answer_unrouted(c->res, c->req, found, &c->route, c->base);
+    api_finish(c);
+}
+
+static void handle(struct api_call *c, const struct api_route *r)
+{
+    if (!(r->flags & V1_NO_CORS))
+        cross_origin(c->v1, c->req, c->res);
+    if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
+        http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
+        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"),
+                           STR("Service Unavailable"));
+        api_finish(c);
+    } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
+        v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
+    } else if (!v1_is_served(c->v1, r->flags)) {
+        answer_unrouted(c, HTTP_ROUTE_NOT_FOUND);
+    } else {
+        r->handle(c);
+    }
+}
+
+void api_v1_handle(struct api_call *c, struct str path)
+{
+    if (str_eq(c->req->method, STR("OPTIONS"))) {
+        cross_origin(c->v1, c->req, c->res);
+        api_answer_empty(c, 204);
+        return;
+    }
+    enum http_route_result found = HTTP_ROUTE_FOUND;
+    if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena,
+                                     &c->route) != HTTP_ROUTE_FOUND)
+        found = http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
+    if (found == HTTP_ROUTE_FOUND)
+        handle(c, api_call_route(c));
+    else
+        answer_unrouted(c, found);
+}
+
+void api_v1_handle_ruler(struct api_call *c, struct str path)
+{
+    static const struct api_route ruler[] = {
+        { { "GET", "/rules" }, v1_ruler, 0 },
+        { { "GET,POST,DELETE", "/rules/:namespace" }, v1_ruler, 0 },
+        { { "GET,DELETE", "/rules/:namespace/:group" }, v1_ruler, 0 },
+    };
+    enum http_route_result found =
+        http_route(HTTP_ROUTES(ruler), c->req->method, path, c->req->arena, &c->route);
+    if (found == HTTP_ROUTE_FOUND)
+        v1_ruler(c);
+    else
+        answer_unrouted(c, found);
+}
+
+void api_v1_work(struct api_call *c)
+{
+    c->job->work(c);
+}
+
+void api_v1_refuse(struct api_call *c, const char *why)
+{
+    v1_error(c, 503, "unavailable", "%s", why);
+}
+
+bool v1_hold(struct api_call *c, size_t bytes, struct err *err)
+{
+    struct api_v1_job *j = c->job;
+    if (atomic_load_explicit(&j->stop, memory_order_relaxed))
+        return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
+    j->held_bytes = bytes;
+    return !c->v1->budget.max_bytes ||
+           promql_budget_book(&c->v1->budget, &j->booked_bytes, bytes, err);
+}
+
+/* Around a body that outlives its job. */
+struct held_body {
+    http_body_pull *pull;
+    void (*end)(void *arg);
+    void *arg;
+    struct promql_budget *budget;
+    size_t booked_bytes;
+};
+
+static bool pull_held(void *arg, struct buf *out, bool *done)
+{
+    const struct held_body *b = arg;
+    return b->pull(b->arg, out, done);
+}
+
+static void end_held(void *arg)
+{
+    struct held_body *b = arg;
+    if (b->end)
+        b->end(b->arg);
+    promql_budget_keep(b->budget, &b->booked_bytes, 0);
+}
+
+static void pass_holdings_on(struct api_call *c)
+{
+    struct http_response *res = c->res;
+    promql_budget_keep(&c->v1->budget, &c->job->booked_bytes, res->pull ? c->job->held_bytes : 0);
+    if (c->job->booked_bytes == 0)
+        return;
+    struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
+    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget,
+                             c->job->booked_bytes };
+    res->pull = pull_held;
+    res->pull_end = end_held;
+    res->pull_arg = b;
+}
+
+void api_v1_end(struct api_call *c)
+{
+    struct api_v1_job *j = c->job;
+    if (!j)
+        return;
+    if (j->ended)
+        j->ended(c);
+    pass_holdings_on(c);
+    promql_expr_free(j->expr);
+    for (size_t i = 0; i < j->sets_count; i++)
+        matchers_deinit(&j->sets[i]);
+    for (size_t i = 0; i < j->view_sets_count; i++) {
+        struct matchers own = j->view_sets[i];
+        matchers_deinit(&own);
+    }
+    c->job = NULL;
+}

@@ -1,0 +1,91 @@
+/* The table of /api/v1. A row declares its handler, too. */
+#ifndef TOCSIN_SERVER_API_V1_ROUTES_INT_H
+#define TOCSIN_SERVER_API_V1_ROUTES_INT_H
+
+enum {
+    V1_EARLY = 1,  /* answered while the store is being opened, too */
+    V1_SERVER = 2, /* not by an agent */
+    V1_OWN = 4,    /* of what a querier over other stores has not */
+    V1_VIEW = 8,   /* only by such a one */
+    V1_RULER = 16, /* only where clients may keep rules */
+    V1_FULL =
+        32, /* only by a Prometheus, and not by Thanos's roles, which scrape nothing and have no start to tell of */
+    V1_NO_CORS = 64, /* not for pages of other sites */
+};
+
+/* ROUTE(methods, path, handler, flags, summary, parameters): the last two are for openapi.c; "query! time" requires the first. */
+#define V1_ROUTES(ROUTE)                                                                           \
+    ROUTE("GET,POST", "/query", v1_query, V1_SERVER, "The value of an expression at one time",     \
+          "query! time timeout lookback_delta limit stats")                                        \
+    ROUTE("GET,POST", "/query_range", v1_query_range, V1_SERVER,                                   \
+          "The values of an expression over a range",                                              \
+          "query! start! end! step! timeout lookback_delta limit stats")                           \
+    ROUTE("GET,POST", "/query_exemplars", v1_query_exemplars, V1_SERVER,                           \
+          "Exemplars of the series that an expression selects", "query! start end")                \
+    ROUTE("GET,POST", "/format_query", v1_format_query, V1_SERVER, "An expression, laid out",      \
+          "query!")                                                                                \
+    ROUTE("GET,POST", "/parse_query", v1_parse_query, V1_SERVER, "An expression as a tree",        \
+          "query!")                                                                                \
+    ROUTE("GET,POST", "/labels", v1_labels, V1_SERVER, "Names of labels",                          \
+          "match[] start end limit")                                                               \
+    ROUTE("GET", "/label/:name/values", v1_label_values, V1_SERVER, "Values of a label",           \
+          "match[] start end limit")                                                               \
+    ROUTE("GET,POST", "/series", v1_series, V1_SERVER, "Label sets of series",                     \
+          "match[]! start end limit")                                                              \
+    ROUTE("GET", "/metadata", v1_metadata, 0, "Type, unit and help of metrics",                    \
+          "metric limit limit_per_metric")                                                         \
+    ROUTE("GET,POST", "/search/metric_names", v1_search, 0, "Names of metrics by parts of them",   \
+          "search[] match[] start end limit")                                                      \
+    ROUTE("GET,POST", "/search/label_names", v1_search, 0, "Names of labels by parts of them",     \
+          "search[] match[] start end limit")                                                      \
+    ROUTE("GET,POST", "/search/label_values", v1_search, 0, "Values of a label by parts of them",  \
+          "label! search[] match[] start end limit")                                               \
+    ROUTE("GET", "/rules", v1_rules, V1_SERVER, "Rules with their state",                          \
+          "type rule_name[] rule_group[] file[] match[] exclude_alerts group_limit "               \
+          "group_next_token")                                                                      \
+    ROUTE("GET,POST,DELETE", "/rules/:namespace", v1_ruler, V1_SERVER | V1_OWN | V1_RULER,         \
+          "Groups of rules that clients keep here", "")                                            \
+    ROUTE("GET,DELETE", "/rules/:namespace/:group", v1_ruler, V1_SERVER | V1_OWN | V1_RULER,       \
+          "One such group", "")                                                                    \
+    ROUTE("GET", "/alerts", v1_alerts, V1_SERVER, "Alerts of the rules", "")                       \
+    ROUTE("GET", "/alertmanagers", v1_alertmanagers, V1_SERVER | V1_OWN,                           \
+          "Alertmanagers that are sent to", "")                                                    \
+    ROUTE("GET", "/targets", v1_targets, V1_FULL, "Targets that are scraped, and dropped ones",    \
+          "scrapePool state")                                                                      \
+    ROUTE("GET", "/targets/metadata", v1_target_metadata, V1_FULL, "Metadata as targets give it",  \
+          "match_target metric limit")                                                             \
+    ROUTE("GET", "/targets/relabel_steps", v1_relabel_steps, V1_FULL,                              \
+          "What each rule of relabelling makes of labels", "scrapePool! labels!")                  \
+    ROUTE("GET", "/stores", v1_stores, V1_VIEW, "Stores that are asked", "")                       \
+    ROUTE("GET", "/scrape_pools", v1_scrape_pools, V1_FULL, "Names of the scrape pools", "")       \
+    ROUTE("GET", "/status/buildinfo", v1_status_buildinfo, 0, "Version of the server", "")         \
+    ROUTE("GET", "/status/config", v1_status_config, 0, "The loaded configuration", "")            \
+    ROUTE("GET", "/status/flags", v1_status_flags, 0, "Flags and their values", "")                \
+    ROUTE("GET", "/status/runtimeinfo", v1_status_runtimeinfo, 0, "State of the process", "")      \
+    ROUTE("GET", "/status/tsdb", v1_status_tsdb, V1_SERVER | V1_OWN,                               \
+          "What the head block holds, and what costs most", "limit")                               \
+    ROUTE("GET", "/status/tsdb/blocks", v1_status_blocks, V1_SERVER | V1_OWN,                      \
+          "Blocks on the disk", "")                                                                \
+    ROUTE("GET", "/status/walreplay", v1_status_replay, V1_EARLY | V1_FULL,                        \
+          "How far the reading of the log is at the start", "")                                    \
+    ROUTE("GET", "/status/self_metrics", v1_self_metrics, 0, "The server's own metrics",           \
+          "metric_name_pattern")                                                                   \
+    ROUTE("GET", "/features", v1_features, V1_FULL, "What this server can do", "")                 \
+    ROUTE("GET", "/openapi.yaml", v1_openapi, V1_NO_CORS, "This description", "")                  \
+    ROUTE("GET", "/notifications", v1_notifications, V1_EARLY,                                     \
+          "What is wrong with the server now", "")                                                 \
+    ROUTE("GET", "/notifications/live", v1_notifications_live, V1_EARLY,                           \
+          "The same as a stream of events", "")                                                    \
+    ROUTE("POST,PUT", "/admin/tsdb/delete_series", v1_delete_series, V1_SERVER | V1_OWN,           \
+          "Deletes samples", "match[]! start end")                                                 \
+    ROUTE("POST,PUT", "/admin/tsdb/clean_tombstones", v1_clean_tombstones, V1_SERVER | V1_OWN,     \
+          "Frees the room of deleted samples", "")                                                 \
+    ROUTE("POST,PUT", "/admin/tsdb/snapshot", v1_snapshot, V1_SERVER | V1_OWN,                     \
+          "Copies the store on its disk", "skip_head")                                             \
+    ROUTE("POST", "/write", v1_write, V1_OWN | V1_NO_CORS, "Remote write", "")                     \
+    ROUTE("POST", "/push", v1_write, V1_OWN | V1_NO_CORS,                                          \
+          "Remote write, at the path of Cortex and Mimir", "")                                     \
+    ROUTE("POST", "/read", v1_read, V1_FULL | V1_NO_CORS, "Remote read", "")                       \
+    ROUTE("POST", "/otlp/v1/metrics", v1_otlp, V1_OWN | V1_NO_CORS, "Metrics of OpenTelemetry", "")
+
+#endif

@@ -1,0 +1,112 @@
+/* Remote write, as it is received. A request of a few MB can unpack to many times as much, and a disk can hang: both happen to
+ * threads that serve nobody else. */
+#include "base/wire/snappy.h"
+#include "io/http/header.h"
+#include "server/api/v1/v1_int.h"
+
+static const struct str messages[] = {
+    [WRITE_V1] = STR_INIT("prometheus.WriteRequest"),
+    [WRITE_V2] = STR_INIT("io.prometheus.write.v2.Request"),
+};
+
+static bool message_accepted(const struct api_v1 *v, struct str message)
+{
+    return v->receive_messages.n == 0 || str_list_has(&v->receive_messages, message);
+}
+
+static bool choose_version(struct api_call *c, struct str type, enum write_version *version)
+{
+    struct arena *a = c->req->arena;
+    struct http_media_type media;
+    struct err err = { 0 };
+    if (!http_media_type_parse(a, type, &media, &err) ||
+        !str_eq(media.type, STR("application/x-protobuf")))
+        return api_answer_error(
+            c, 415,
+            arena_printf(
+                a,
+                "expected application/x-protobuf as the first (media) part, got %.*s content-type",
+                STR_ARG(type)));
+    struct str proto = http_media_param(&media, STR("proto"));
+    *version = str_eq(proto, messages[WRITE_V2]) ? WRITE_V2 : WRITE_V1;
+    if (proto.n && !str_eq(proto, messages[*version]))
+        return api_answer_error(
+            c, 415,
+            arena_printf(a,
+                         "got %.*s content type; unknown type for remote write protobuf message "
+                         "%.*s, supported: "
+                         "prometheus.WriteRequest, io.prometheus.write.v2.Request",
+                         STR_ARG(type), STR_ARG(proto)));
+    return message_accepted(c->v1, messages[*version]) ||
+           api_answer_error(c, 415,
+                            arena_printf(a, "%.*s protobuf message is not accepted by this server",
+                                         STR_ARG(messages[*version])));
+}
+
+static bool content_accepted(struct api_call *c, enum write_version *version)
+{
+    struct str type = http_request_header(c->req, STR("Content-Type"));
+    struct str encoding = http_request_header(c->req, STR("Content-Encoding"));
+    if (!choose_version(c, type.n ? type : STR("application/x-protobuf"), version))
+        return false;
+    return encoding.n == 0 || str_eq(encoding, STR("snappy")) ||
+           api_answer_error(c, 415,
+                            arena_printf(c->req->arena,
+                                         "%.*s encoding (compression) is not accepted by this "
+                                         "server; only snappy is acceptable",
+                                         STR_ARG(encoding)));
+}
+
+static void tell_written(struct api_call *c, const struct write_answer *answer)
+{
+    static const struct str names[WRITE_KINDS] = {
+        [WRITE_SAMPLES] = STR_INIT("X-Prometheus-Remote-Write-Samples-Written"),
+        [WRITE_HISTOGRAMS] = STR_INIT("X-Prometheus-Remote-Write-Histograms-Written"),
+        [WRITE_EXEMPLARS] = STR_INIT("X-Prometheus-Remote-Write-Exemplars-Written"),
+    };
+    for (size_t i = 0; i < WRITE_KINDS; i++)
+        http_response_header(
+            c->res, names[i],
+            arena_printf(c->req->arena, "%llu", (unsigned long long)answer->written[i]));
+}
+
+static void work(struct api_call *c, enum write_version version)
+{
+    struct buf message = receiver_lend(c->v1->receiver);
+    struct err err = { 0 };
+    struct write_answer answer = { .status = 400 };
+    bool unpacked = snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
+    if (unpacked)
+        receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message),
+                       wire_time_to_ms(c->now), &answer);
+    else
+        answer.text = err_text(&err);
+    receiver_take_back(c->v1->receiver, &message);
+    if (unpacked && version == WRITE_V2)
+        tell_written(c, &answer);
+    if (answer.status == 204)
+        api_answer_empty(c, 204);
+    else
+        api_answer_error(c, answer.status, answer.text);
+}
+
+static void work_v1(struct api_call *c)
+{
+    work(c, WRITE_V1);
+}
+
+static void work_v2(struct api_call *c)
+{
+    work(c, WRITE_V2);
+}
+
+void v1_write(struct api_call *c)
+{
+    enum write_version version;
+    if (!c->v1->receive_enabled)
+        api_answer_error(c, 404,
+                         STR("remote write receiver needs to be enabled with "
+                             "--web.enable-remote-write-receiver"));
+    else if (content_accepted(c, &version))
+        v1_run_on(c, API_V1_WRITES, version == WRITE_V1 ? work_v1 : work_v2);
+}

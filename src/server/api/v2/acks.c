@@ -1,0 +1,163 @@
+/* POST /api/v2/tocsin/acks creates an acknowledgement (silence/ack.h).
+ *
+ * The client names the alerts by fingerprint, so it acknowledges only alerts that it has seen. The
+ * handler fetches the current alerts, drops the fingerprints that are not firing, and stores the
+ * rest as a silence. It responds once the journal has the record, as for any other silence. */
+#include "server/api/v2/acks.h"
+
+#include "base/json/reader.h"
+#include "base/num.h"
+#include "server/api/api.h"
+#include "silence/ack.h"
+
+#include <stdlib.h>
+
+struct ack_call {
+    struct ack_request request;
+    struct ack_spec spec;
+};
+
+static int compare_fingerprints(const void *a, const void *b)
+{
+    fingerprint x = *(const fingerprint *)a, y = *(const fingerprint *)b;
+    return (x > y) - (x < y);
+}
+
+static bool read_fingerprints(struct json_reader *reader, struct ack_request *request)
+{
+    if (!jr_array(reader))
+        return false;
+
+    while (jr_element(reader)) {
+        if (request->alerts_count == ACK_ALERTS_MAX)
+            return jr_fail(reader, "more than %d elements", ACK_ALERTS_MAX);
+
+        struct str text;
+        if (!jr_str(reader, &text))
+            return false;
+        if (text.n != FINGERPRINT_TEXT ||
+            !num_parse_u64(text, 16, &request->alerts[request->alerts_count]))
+            return jr_fail(reader, "expected 16 hexadecimal digits");
+        request->alerts_count++;
+    }
+    return true;
+}
+
+bool ack_request_parse(struct arena *arena, struct str body, struct ack_request *request,
+                       struct err *err)
+{
+    *request = (struct ack_request){
+        .alerts = arena_alloc_array(arena, ACK_ALERTS_MAX, sizeof *request->alerts),
+        .created_by = STR_EMPTY,
+        .comment = STR_EMPTY,
+    };
+
+    struct json_reader reader;
+    struct str key;
+    json_reader_init(&reader, body, arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
+        if (str_eq(key, STR("fingerprints")))
+            read_fingerprints(&reader, request);
+        else if (str_eq(key, STR("createdBy")))
+            jr_str(&reader, &request->created_by);
+        else if (str_eq(key, STR("comment")))
+            jr_str(&reader, &request->comment);
+        else
+            jr_skip(&reader);
+    }
+    if (!jr_finish(&reader, err))
+        return false;
+    if (request->alerts_count == 0)
+        return err_set(err, ERR_INVALID, "fingerprints: at least one is required");
+
+    qsort(request->alerts, request->alerts_count, sizeof *request->alerts, compare_fingerprints);
+    return true;
+}
+
+static void on_stored(struct api_ask *ask)
+{
+    struct api_call *call = ask->user;
+    const struct ack_call *state = ask->state;
+    if (!ask->ok) {
+        int status = ask->err.code == ERR_UNAVAILABLE ? 503 : ask->err.code == ERR_IO ? 500 : 400;
+        api_answer_failure(call, status, "Failed to create acknowledgement", err_text(&ask->err));
+        return;
+    }
+
+    struct json_writer writer;
+    api_body_begin(call, &writer);
+    jw_object(&writer);
+    jw_kv(&writer, STR("id"), str_of(ask->id_out, SILENCE_ID_TEXT));
+    jw_kv_u64(&writer, STR("alerts"), state->spec.alerts_count);
+    api_write_time(&writer, STR("expiresAt"), state->spec.expires_at);
+    jw_object_end(&writer);
+    api_body_end(call);
+}
+
+/* An alert with a start time in the future does not count, because no acknowledgement that is
+ * created now could cover it. */
+static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
+{
+    return (row->held || wire_time_cmp(row->ends_at, now) > 0) &&
+           wire_time_cmp(row->alert->starts_at, now) <= 0;
+}
+
+static void on_alerts(struct api_ask *ask)
+{
+    struct api_call *call = ask->user;
+    struct ack_call *state = ask->state;
+    const struct ack_request *request = &state->request;
+    if (!api_ask_ok(ask, 500, NULL))
+        return;
+
+    fingerprint *firing =
+        arena_alloc_array(call->req->arena, request->alerts_count, sizeof *firing);
+    size_t count = 0;
+    for (size_t i = 0; ask->view && i < ask->view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &ask->view->alerts[i];
+        if (is_firing(row, ask->now) &&
+            bsearch(&row->alert->fp, request->alerts, request->alerts_count, sizeof(fingerprint),
+                    compare_fingerprints))
+            firing[count++] = row->alert->fp;
+    }
+    dispatch_view_release(ask->view);
+    if (count == 0) {
+        api_answer_string(call, 409,
+                          STR("fingerprints: none of these alerts is firing; they are unknown, "
+                              "resolved, or have a start time in the future"));
+        return;
+    }
+
+    state->spec = (struct ack_spec){
+        .alerts = firing,
+        .alerts_count = count,
+        .created_at = ask->now,
+        .expires_at = wire_time_add_ms(ask->now, call->api->ack_max_age_ms),
+        .created_by = request->created_by,
+        .comment = request->comment,
+    };
+    ask->silence_spec = ack_encode(call->req->arena, &state->spec);
+    api_ask(call, API_SILENCE_SET, on_stored);
+}
+
+void api_post_acks(struct api_call *call)
+{
+    struct ack_call *state = ARENA_NEW(call->req->arena, struct ack_call);
+    struct err err = { 0 };
+    if (!ack_request_parse(call->req->arena, call->req->body, &state->request, &err)) {
+        api_answer_bad(call, err_text(&err));
+        return;
+    }
+
+    if (call->user.n)
+        state->request.created_by = call->user;
+    if (state->request.created_by.n == 0) {
+        api_answer_bad(call, STR("createdBy: a name is required"));
+        return;
+    }
+
+    call->ask.state = state;
+    call->ask.takes_long = true;
+    api_ask(call, API_GROUPS, on_alerts);
+}

@@ -1,0 +1,664 @@
+/* The life of the process:
+ *
+ *     flags, configuration -> sandbox -> listeners bound (with a Prometheus half: ajar) -> stores restored -> mesh bound -> generation built -> threads run
+ *       -> routed -> serving -> (reload)* -> listeners closed -> no more flushes -> attempts end (5 s)
+ *       -> the cluster is left -> snapshots -> exit
+ *
+ * A second SIGTERM ends the process at once: after the first the default action is restored. */
+#include "server/app.h"
+
+#include "base/crypto/aead.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/url/url.h"
+#include "io/http_server/http_server.h"
+#include "io/os/clock_io.h"
+#include "io/os/env.h"
+#include "io/os/fs_posix.h"
+#include "io/os/process_metrics.h"
+#include "io/os/signals.h"
+#include "io/os/systemd.h"
+#include "io/os/zones.h"
+#include "model/duration.h"
+#include "server/alertmanager/alertmanager.h"
+#include "server/check.h"
+#include "server/config/lint.h"
+#include "server/data_dirs.h"
+#include "server/lifecycle/auto_reload.h"
+#include "server/lifecycle/process.h"
+#include "server/lifecycle/reload.h"
+#include "server/options/features.h"
+#include "server/options/flag_list.h"
+#include "server/prometheus/prometheus.h"
+#include "server/sandbox.h"
+#include "server/web/web.h"
+#include "server/web/web_access.h"
+#include "server/web/web_ui.h"
+
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define DRAIN_MS        5000
+#define CONFIG_FILE_MAX ((size_t)16 << 20)
+#define LISTENERS_MAX   64
+
+struct app_stats {
+    struct gauge build_info;
+};
+
+struct app {
+    struct options options;  /* The command line, with the data directories chosen at startup. */
+    const struct options *o; /* Points to `options`. */
+    struct str
+        config_names; /* The paths of the configuration files, separated by commas, for messages. */
+    struct process process;
+    struct signals *signals;
+    struct arena arena; /* texts that live as long as the process */
+    struct app_stats stats;
+    struct metric_desc build_info;
+
+    struct auto_reload *auto_reload; /* NULL: the configuration is read when somebody asks */
+    bool has_alerts, has_prometheus; /* what runs */
+
+    struct web_access *access;
+    struct http_server *server;
+    size_t listeners_count;
+    struct api api;
+    struct web web;
+    struct storage_opening replay;
+    struct api_v1 early_v1; /* while the Prometheus half starts */
+    struct alert_half *alerts;
+    struct prometheus_half *prometheus;
+
+    atomic_bool serving, wants_memory;
+    atomic_bool failed; /* ends with exit code 1 */
+    bool quitting;      /* a signal came */
+};
+
+/* ---- versions ---- */
+
+void app_version_block(struct buf *out, struct str name, const char *commit)
+{
+    buf_printf(out, "%.*s, version %s (branch: HEAD, revision: %s)\n", STR_ARG(name),
+               TOCSIN_VERSION, commit);
+    buf_printf(out, "  %-18s %s\n", "build user:", "");
+    buf_printf(out, "  %-18s %s\n", "build date:", "");
+    buf_printf(out, "  %-18s %s\n", "go version:", "none (C11, " __VERSION__ ")");
+    buf_printf(out, "  %-18s %s\n", "platform:", "linux/" VERSION_ARCH);
+    buf_printf(out, "  %-18s %s\n", "tags:",
+               "alertmanager " VERSION_OF_ALERTMANAGER ", prometheus " VERSION_OF_PROMETHEUS);
+    if (page_assets_count == 0)
+        buf_printf(out, "  %-18s %s\n", "pages:", "none (they need npm and esbuild)");
+}
+
+/* ---- configuration ---- */
+
+static void log_notices(const struct notices *ns, struct str file)
+{
+    for (size_t i = 0; i < ns->n; i++) {
+        struct buf line = { 0 };
+        notice_write(&line, &ns->v[i]);
+        log_warn("configuration", LOG_STR("file", file), LOG_STR("notice", buf_view(&line)));
+        buf_deinit(&line);
+    }
+}
+
+static struct str join_paths(struct arena *arena, struct str_list paths)
+{
+    struct buf joined = { 0 };
+    for (size_t i = 0; i < paths.n; i++)
+        buf_printf(&joined, "%s%.*s", i ? "," : "", STR_ARG(paths.v[i]));
+    return arena_str_take(arena, &joined);
+}
+
+static void warn_of_finding(void *arg, const struct config_finding *finding)
+{
+    (void)arg;
+    log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file),
+             LOG_INT("line", finding->line), LOG_STR("field", finding->field),
+             LOG_STR("err", finding->message));
+}
+
+/* Appends a line with the file, line number and field of the error, if the loader found them. */
+static void append_error_place(struct buf *place, const struct config_input *input)
+{
+    for (size_t i = 0; i < input->notices->n; i++) {
+        if (input->notices->v[i].kind != NOTICE_PLACE)
+            continue;
+        buf_printf(place, "\n%.*s: ", STR_ARG(input->path));
+        notice_write(place, &input->notices->v[i]);
+    }
+}
+
+/* Reads and loads all configuration files, and logs their notices. `place` may be NULL; see append_error_place(). */
+static bool read_config(struct app *a, struct config **c, struct buf *place, struct err *err)
+{
+    const struct str_list *files = &a->o->config_files;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct config_input *inputs = arena_alloc_array(&arena, files->n, sizeof *inputs);
+    bool ok = true;
+    for (size_t i = 0; i < files->n; i++) {
+        struct buf text = { 0 };
+        ok = ok && fs_read_file(fs_posix(), files->v[i], CONFIG_FILE_MAX, &text, err);
+        inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text),
+                                           ARENA_NEW(&arena, struct notices) };
+        notices_init(inputs[i].notices);
+    }
+
+    const struct config_options options = {
+        .matcher_mode = features_matcher_mode(&a->process.features),
+        .fs = fs_posix(),
+        .local_zone = zones_get(STR("Local")),
+        .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
+        .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
+        .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
+        .environment = env_get
+    };
+    ok = ok && config_load_files(inputs, files->n, &options, c, err);
+    if (ok && a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) {
+        config_release(*c);
+        ok = false;
+    }
+
+    for (size_t i = 0; i < files->n; i++) {
+        log_notices(inputs[i].notices, inputs[i].path);
+        if (place)
+            append_error_place(place, &inputs[i]);
+        notices_deinit(inputs[i].notices);
+    }
+    arena_deinit(&arena);
+    return ok;
+}
+
+static bool load_config(void *arg, struct config **c, struct err *err)
+{
+    return read_config(arg, c, NULL, err);
+}
+
+/* For a reload: what runs is fixed at start. */
+static bool load_same_halves(void *arg, struct config **c, struct err *err)
+{
+    struct app *a = arg;
+    struct buf place = { 0 };
+    auto_reload_reading(a->auto_reload);
+    if (!read_config(a, c, &place, err)) {
+        if (!a->has_alerts && err->code == ERR_INVALID)
+            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
+        if (!a->has_alerts)
+            err_wrap(err, "couldn't load configuration (--config.file=%s)",
+                     bind_quote(a->config_names).text);
+        err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&place)));
+        buf_deinit(&place);
+        return false;
+    }
+    confine_reloaded(*c);
+    config_lint(*c, fs_posix(), warn_of_finding, NULL);
+    bool alerts = (*c)->alert_half, prometheus = (*c)->prometheus.present;
+    if (alerts == a->has_alerts && prometheus == a->has_prometheus)
+        return true;
+    config_release(*c);
+    bool of_alerts = alerts != a->has_alerts;
+    return err_set(err, ERR_INVALID, "what runs is fixed at start: this file would %s the %s half",
+                   (of_alerts ? alerts : prometheus) ? "add" : "remove",
+                   of_alerts ? "alert" : "Prometheus");
+}
+
+static const struct config *running_config(void *arg)
+{
+    return reload_config(((struct app *)arg)->process.reload);
+}
+
+/* The mesh cannot be joined at all. Any thread. */
+static void request_failed_end(void *arg)
+{
+    struct app *a = arg;
+    atomic_store(&a->failed, true);
+    loop_stop(a->process.loop);
+}
+
+/* The halves do not know each other: what the Prometheus halves of replicas say to each other passes by here. */
+static void from_mesh(void *arg, struct str key, struct str bytes)
+{
+    struct app *a = arg;
+    if (a->prometheus)
+        prometheus_half_heard(a->prometheus, key, bytes);
+}
+
+static bool start_alert_half(struct app *a, struct err *err)
+{
+    const struct mesh_thread_options mesh = { .fatal = request_failed_end,
+                                              .other_keys = prometheus_half_mesh_keys,
+                                              .other = from_mesh,
+                                              .arg = a };
+    if (!alert_half_start(&a->process, &mesh, &a->alerts, err))
+        return false;
+    a->process.alerts.ask = alert_half_ask;
+    a->process.alerts.tell = alert_half_tell;
+    a->process.alerts.arg = a->alerts;
+    a->process.alerts.source = alert_half_source(a->alerts);
+    return true;
+}
+
+static bool start_prometheus_half(struct app *a, const struct config *c, struct err *err)
+{
+    const struct prometheus_half_options options = { .process = &a->process,
+                                                     .config = c,
+                                                     .route_prefix = a->web.prefix,
+                                                     .started = a->api.backend.started,
+                                                     .replay = &a->replay };
+    if (!prometheus_half_start(&options, &a->prometheus, err))
+        return false;
+    a->web.v1 = prometheus_half_api(a->prometheus);
+    return true;
+}
+
+/* ---- HTTP ---- */
+
+static void backend_ask(void *arg, struct api_ask *q)
+{
+    struct app *a = arg;
+    if (q->what == API_RELOAD)
+        reload_ask(a->process.reload, q);
+    else
+        alert_half_ask(a->alerts, q);
+}
+
+static bool is_ready(void *arg, struct buf *why)
+{
+    struct app *a = arg;
+    return atomic_load(&a->serving) && (!a->alerts || alert_half_is_ready(a->alerts, why));
+}
+
+static void request_quit(void *arg)
+{
+    loop_stop(((struct app *)arg)->process.loop);
+}
+
+static size_t choose_listeners(struct app *a, struct http_listener *out)
+{
+    size_t n = 0;
+    if (a->o->web_systemd_socket) {
+        int first;
+        size_t fds = service_listen_fds(&first);
+        for (size_t i = 0; i < fds && n < LISTENERS_MAX; i++)
+            out[n++] = (struct http_listener){ .fd = first + (int)i };
+        return n;
+    }
+    for (size_t i = 0; i < a->o->web_listen_addresses.n && n < LISTENERS_MAX; i++)
+        out[n++] = (struct http_listener){ .address = a->o->web_listen_addresses.v[i], .fd = -1 };
+    if (n == 0 && a->has_alerts)
+        out[n++] = (struct http_listener){ .address = STR(":9093"), .fd = -1 };
+    if (a->o->web_listen_addresses.n == 0 && a->has_prometheus)
+        out[n++] = (struct http_listener){ .address = STR(":9090"), .fd = -1 };
+    return n;
+}
+
+/* Whether the process lives must be known most when its connections are all taken. */
+static bool is_vital(const struct http_request *req)
+{
+    return str_ends(req->path, STR("/-/healthy")) || str_ends(req->path, STR("/-/ready"));
+}
+
+static bool bind_listeners(struct app *a, struct err *err)
+{
+    struct http_listener listeners[LISTENERS_MAX];
+    size_t n = a->listeners_count = choose_listeners(a, listeners);
+    if (n == 0)
+        return err_set(err, ERR_INVALID, "no socket activation file descriptors found");
+    a->process.web = a->access = web_access_open(fs_posix(), a->o->web_config_file, err);
+    if (!a->access)
+        return false;
+    int64_t timeout_ns = a->o->web_timeout_ns > 0 ? a->o->web_timeout_ns : 0;
+    struct buf shown = { 0 };
+    go_duration_write(&shown, timeout_ns);
+    const struct http_server_config config = {
+        .listeners = listeners,
+        .listeners_count = n,
+        .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
+                    .connections_max = !a->has_alerts && a->o->web_max_connections > 0
+                                           ? (unsigned)a->o->web_max_connections
+                                           : 0 },
+        .hooks = web_access_hooks(a->access),
+        .handle = web_access_serve,
+        .arg = &a->web,
+        .vital = is_vital,
+        .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n",
+                                     STR_ARG(buf_view(&shown))),
+    };
+    buf_deinit(&shown);
+    a->server = http_server_new(&config, err);
+    if (!a->server)
+        return false;
+
+    struct str *bound = arena_alloc_array(&a->arena, n, sizeof *bound);
+    for (size_t i = 0; i < n; i++)
+        bound[i] = arena_str(&a->arena, http_server_address(a->server, i));
+    a->process.listen_addresses = (struct str_list){ bound, n };
+    return true;
+}
+
+static bool is_quote(char c)
+{
+    return c == '"' || c == '\'';
+}
+
+static bool external_url(struct app *a, struct err *err)
+{
+    struct http_url u;
+    struct str text = a->o->web_external_url;
+    if (text.n == 0)
+        text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->process.hostname),
+                            (unsigned)http_server_port(a->server, 0));
+    if (is_quote(text.p[0]) ||
+        is_quote(
+            text.p[text.n - 1])) /* of a shell or a YAML file; alone they would pass for a path */
+        return err_set(
+            err, ERR_INVALID,
+            "failed to determine external URL: it must not begin or end with quotes: %.*s",
+            STR_ARG(text));
+    if (!http_url_parse(&a->arena, text, &u, err))
+        return err_wrap(err, "failed to determine external URL");
+    /* Notifications need a link that leads here from anywhere. Prometheus alone is content with a path, /prometheus say. */
+    if (a->has_alerts && !str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https"))) {
+        err_set(err, ERR_INVALID,
+                "\"%.*s\": invalid \"%.*s\" scheme, only 'http' and 'https' are supported",
+                STR_ARG(text), STR_ARG(u.scheme));
+        return err_wrap(err, "failed to determine external URL");
+    }
+    struct str path = u.path;
+    while (path.n && path.p[path.n - 1] == '/')
+        path.n--;
+    u.path = path.n && path.p[0] != '/' ? arena_printf(&a->arena, "/%.*s", STR_ARG(path)) : path;
+    u.raw_path = STR_EMPTY;
+    a->process.external_url = http_url_text(&a->arena, &u);
+    struct str prefix = a->o->web_route_prefix.n ? a->o->web_route_prefix : u.path;
+    a->web.prefix = web_prefix(&a->arena, prefix);
+    return true;
+}
+
+/* Upstream's default is the greater of CPUs and 8. There a request that is being answered has a goroutine that runs; here it
+ * mostly waits its turn at the alert thread and costs a few KiB: a burst of clients that upstream would answer must not be
+ * refused for that. */
+static int get_limit(const struct options *o)
+{
+    enum { LEAST = 8, WAITING_PER_RUNNING = 16 };
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    if (o->web_get_concurrency > 0)
+        return o->web_get_concurrency < INT_MAX ? (int)o->web_get_concurrency : INT_MAX;
+    return (int)(cpus > LEAST ? cpus : LEAST) * WAITING_PER_RUNNING;
+}
+
+static void prepare_web(struct app *a)
+{
+    a->api.backend = (struct api_backend){
+        .arg = a, .ask = backend_ask, .config = running_config, .started = clock_wall()
+    };
+    a->api.mode = features_matcher_mode(&a->process.features);
+    a->api.version = STR(VERSION_OF_ALERTMANAGER);
+    a->api.revision = STR("tocsin-" TOCSIN_VERSION);
+    a->api.ack_max_age_ms = a->o->ack_max_age_ms;
+    a->api.route_labels = alert_half_route_labels;
+    a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
+    a->web.api = a->has_alerts ? &a->api : NULL;
+    a->web.control = &a->api;
+    a->web.get_limit = get_limit(a->o);
+    a->early_v1 = (struct api_v1){ .is_starting = true,
+                                   .replay = &a->replay,
+                                   .started = a->api.backend.started };
+    a->web.early_v1 = &a->early_v1;
+    a->web.registry = a->process.registry;
+    a->web.lifecycle_open = a->has_alerts && !a->has_prometheus;
+    a->web.lifecycle_enabled = a->o->web_enable_lifecycle;
+    a->web.ready = is_ready;
+    a->web.quit = request_quit;
+    a->web.arg = a;
+    a->web.version = STR(TOCSIN_VERSION);
+}
+
+static void register_metrics(struct app *a)
+{
+    struct metric_registry *r = a->process.registry;
+    metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
+    process_metrics_register(r);
+    metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
+    gauge_set(&a->stats.build_info, 1);
+    if (a->has_prometheus) {
+        struct web_prometheus_stats *s = &a->web.prometheus_stats;
+        metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count, s);
+        metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count, s, NULL, NULL);
+    }
+    if (a->has_alerts) {
+        metric_registry_add(r, web_metrics, web_metrics_count, &a->web.stats, NULL, NULL);
+        metric_registry_add(r, api_metrics, api_metrics_count, &a->api.stats, NULL, NULL);
+    }
+}
+
+/* ---- flags that only make sense within bounds ---- */
+
+static bool check_positive(const char *name, int64_t v, struct err *err)
+{
+    return v > 0 || err_set(err, ERR_INVALID, "%s must be greater than 0", name);
+}
+
+static bool check_prometheus_options(const struct options *o, struct err *err)
+{
+    const int64_t mb = 1 << 20, segment = o->tsdb_wal_segment_bytes;
+    if (segment && (segment < 10 * mb || segment > 256 * mb))
+        return err_set(err, ERR_INVALID,
+                       "flag 'storage.%s.wal-segment-size' must be set between 10MB and 256MB",
+                       o->agent ? "agent" : "tsdb");
+    for (size_t i = 0; i < o->web_remote_write_messages.n; i++) {
+        const struct str name = o->web_remote_write_messages.v[i];
+        if (!str_eq(name, STR("prometheus.WriteRequest")) &&
+            !str_eq(name, STR("io.prometheus.write.v2.Request")))
+            return err_set(err, ERR_INVALID, "unknown type for remote write protobuf message %.*s",
+                           STR_ARG(name));
+    }
+    return true;
+}
+
+static bool check_options(const struct options *o, const struct features *f, bool has_prometheus,
+                          struct err *err)
+{
+    bool ok =
+        check_positive("data retention", o->data_retention_ns, err) &&
+        check_positive("data maintenance interval", o->data_maintenance_interval_ns, err) &&
+        check_positive("--alerts.ack-max-age", o->ack_max_age_ms, err) &&
+        check_positive("alerts GC interval", o->alerts_gc_interval_ns, err) &&
+        check_positive("dispatch maintenance interval", o->dispatch_maintenance_interval_ns, err);
+    if (ok && o->cluster_listen_address.n)
+        ok = check_positive("cluster peer timeout", o->cluster_peer_timeout_ns, err) &&
+             check_positive("cluster peers resolve timeout", o->cluster_peers_resolve_timeout_ns,
+                            err) &&
+             check_positive("cluster gossip interval", o->cluster_gossip_interval_ns, err) &&
+             check_positive("cluster push-pull interval", o->cluster_pushpull_interval_ns, err) &&
+             check_positive("cluster TCP timeout", o->cluster_tcp_timeout_ns, err) &&
+             check_positive("cluster probe timeout", o->cluster_probe_timeout_ns, err) &&
+             check_positive("cluster probe interval", o->cluster_probe_interval_ns, err) &&
+             check_positive("cluster reconnect interval", o->cluster_reconnect_interval_ns, err) &&
+             check_positive("cluster reconnect timeout", o->cluster_reconnect_timeout_ns, err);
+    if (ok && (has_prometheus || feature_on(f, FEATURE_AUTO_GOMEMLIMIT)) &&
+        !(o->auto_gomemlimit_ratio > 0 && o->auto_gomemlimit_ratio <= 1))
+        ok = err_set(err, ERR_INVALID,
+                     "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
+    return ok && check_prometheus_options(o, err);
+}
+
+/* ---- start and end ---- */
+
+static void on_signal(void *arg, int signo)
+{
+    struct app *a = arg;
+    if (signo == SIGHUP) {
+        reload_ask(a->process.reload, NULL);
+        return;
+    }
+    a->quitting = true;
+    loop_stop(a->process.loop);
+}
+
+static bool listen_now(struct app *a, struct err *err)
+{
+    if (!http_server_start(a->server, err))
+        return false;
+    for (size_t i = 0; i < a->listeners_count; i++) {
+        struct str address = http_server_address(a->server, i);
+        log_info("Listening on", LOG_STR("address", address));
+        log_info(web_access_tls(a->access) ? "TLS is enabled." : "TLS is disabled.",
+                 LOG_BOOL("http2", false), LOG_STR("address", address));
+    }
+    return true;
+}
+
+static bool serve(struct app *a, struct err *err)
+{
+    if ((!a->has_prometheus && !listen_now(a, err)) || !service_has_files_left(err))
+        return false;
+    web_open(&a->web);
+    atomic_store(&a->serving, true);
+    if (a->has_prometheus) /* scripts wait for this line */
+        log_info("Server is ready to receive web requests.");
+    (void)service_notify(STR("READY=1"));
+    return true;
+}
+
+static void shut_down(struct app *a)
+{
+    reload_stop(a->process.reload);
+    if (!atomic_exchange(&a->serving, false))
+        web_close(&a->web);
+    (void)service_notify(STR("STOPPING=1"));
+    if (a->server)
+        (void)http_server_stop(a->server, DRAIN_MS);
+    prometheus_half_quiesce(a->prometheus, DRAIN_MS);
+    alert_half_quiesce(a->alerts, DRAIN_MS);
+    alert_half_stop(a->alerts);
+    http_server_free(a->server);
+    prometheus_half_stop(a->prometheus);
+    alert_half_free(a->alerts);
+    reload_free(a->process.reload);
+    auto_reload_free(a->auto_reload);
+    web_access_close(a->access);
+    confine_end();
+}
+
+static void restore_default_signals(void)
+{
+    sigset_t set;
+    sigemptyset(&set);
+    sigaddset(&set, SIGTERM);
+    sigaddset(&set, SIGINT);
+    (void)signal(SIGTERM, SIG_DFL);
+    (void)signal(SIGINT, SIG_DFL);
+    pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+}
+
+/* All that comes before the first configuration is put into force. */
+static bool prepare(struct app *a, const struct config *c, struct err *err)
+{
+    a->has_alerts = c->alert_half;
+    a->has_prometheus = c->prometheus.present;
+    data_dirs_choose(&a->options, c, fs_posix());
+    if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
+        !(features_check_names(&a->process.features, a->has_prometheus, err) ||
+          err_wrap(err, "error parsing the feature flag list")) ||
+        !check_flags(c, a->o, err))
+        return false;
+    if (a->o->config_check)
+        return (a->o->web_external_url.n == 0 || external_url(a, err)) &&
+               check_and_say(c, a->o, &a->process.features, err);
+
+    log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
+             LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
+    data_dirs_log(a->o, c);
+    config_lint(c, fs_posix(), warn_of_finding, NULL);
+    if (a->o->sandbox)
+        confine_begin(a->o, c, load_config, a);
+    if (!a->has_prometheus && a->o->memory_limit_bytes)
+        log_warn("--memory.limit has no effect without the Prometheus half: alerts are never shed");
+    if (!a->has_prometheus) /* alerts pass from thread to thread: a burst would leave its size in the heap of each */
+        mem_share_heaps();
+    prepare_web(a);
+    register_metrics(a);
+    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
+        a->auto_reload = auto_reload_new(&a->process, c);
+    return bind_listeners(a, err) && external_url(a, err) &&
+           (!a->has_prometheus || listen_now(a, err)) &&
+           (!a->has_alerts || start_alert_half(a, err)) &&
+           (!a->has_prometheus || start_prometheus_half(a, c, err));
+}
+
+static bool start(struct app *a, struct err *err)
+{
+    struct config *c = NULL;
+    if (!features_parse(&a->process.features, a->o->enable_features, err))
+        return err_wrap(err, "error parsing the feature flag list");
+    features_log(&a->process.features);
+    if (!http_login_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
+        return false;
+    if (!load_config(a, &c, err))
+        return err_wrap(err, "error loading configuration file");
+    bool ok = prepare(a, c, err);
+    if (ok && !a->o->config_check)
+        return reload_first(a->process.reload, c, err) && (a->quitting || serve(a, err));
+    config_release(c);
+    return ok;
+}
+
+int app_run(const struct options *options, const char *commit)
+{
+    struct app *a = MEM_NEW(struct app);
+    char host[256] = "";
+    struct err err = { 0 };
+    a->options = *options;
+    a->o = &a->options;
+    arena_init(&a->arena, ARENA_NO_LIMIT);
+    a->config_names = join_paths(&a->arena, options->config_files);
+    a->build_info =
+        (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info",
+                                   "Always 1. The labels identify this build of tocsin.");
+    a->build_info.labels =
+        arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
+    a->process = (struct process){ .options = a->o,
+                                   .fs = fs_posix(),
+                                   .registry = metric_registry_new(),
+                                   .loop = loop_new("main") };
+    a->process.wants_memory = &a->wants_memory;
+    a->process.hostname = gethostname(host, sizeof host - 1) == 0
+                              ? arena_str(&a->arena, str_c(host))
+                              : STR("localhost");
+    a->process.reload = reload_new(&(struct reload_options){
+        .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = a->config_names });
+    crypto_init();
+    crypto_random(&a->process.seed, sizeof a->process.seed);
+    a->signals = signals_new(a->process.loop, on_signal, a, &err);
+    bool ok = a->signals && start(a, &err);
+    if (!ok) {
+        log_error("tocsin exited with error", LOG_ERR(&err));
+    } else if (!options->config_check) {
+        if (!a->quitting &&
+            !atomic_load(
+                &a->failed)) /* either may have stopped the first configuration's run of the loop */
+            loop_run(a->process.loop);
+        log_info("Shutting down gracefully");
+    }
+    ok = ok && !atomic_load(&a->failed);
+    signals_free(a->signals);
+    if (a->quitting) /* after POST /-/quit the first signal is no second one */
+        restore_default_signals();
+    shut_down(a);
+    if (ok && !options->config_check)
+        log_info("Received shutdown signal, exiting gracefully...");
+    loop_free(a->process.loop);
+    metric_registry_free(a->process.registry);
+    metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);
+    if (a->has_prometheus)
+        metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
+                            &a->web.prometheus_stats);
+    arena_deinit(&a->arena);
+    mem_free(a);
+    return ok ? 0 : 1;
+}

@@ -1,0 +1,295 @@
+/* What would run, in words. Files that are read once at start are read here too, so that a check that passes is a start that does
+ * not fail on them. */
+#include "server/check.h"
+
+#include "base/num.h"
+#include "base/url/ip.h"
+#include "gossip/gossip.h"
+#include "io/os/fs_posix.h"
+#include "io/os/writable.h"
+#include "longterm/objstore/objstore_config.h"
+#include "longterm/remote/sender_io.h"
+#include "server/alertmanager/compiled_config.h"
+#include "server/config/lint.h"
+#include "server/gossip/gossip_options.h"
+#include "server/lifecycle/secret_files.h"
+#include "server/prometheus/prometheus.h"
+#include "server/prometheus/remote_storage.h"
+#include "server/prometheus/scrape_manager.h"
+#include "server/prometheus/shipper.h"
+#include "server/ruler/alert_delivery.h"
+#include "server/ruler/rules_load.h"
+#include "server/web/web_access.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+static bool check_web_file(const struct options *o, bool *tls, struct err *err)
+{
+    struct web_access *access = web_access_open(fs_posix(), o->web_config_file, err);
+    if (!access)
+        return false;
+    *tls = web_access_tls(access);
+    web_access_close(access);
+    return true;
+}
+
+/* Their form; whether they are this machine's, or free, only a start can tell. */
+static bool check_addresses(const char *flag, struct str_list list, struct err *err)
+{
+    for (size_t i = 0; i < list.n; i++) {
+        struct str host, port;
+        const char *why = "invalid port";
+        uint64_t number;
+        if (!host_port_split(list.v[i], &host, &port, &why) ||
+            (num_parse_u64(port, 10, &number) && number > UINT16_MAX))
+            return err_set(err, ERR_INVALID, "--%s: address %.*s: %s", flag, STR_ARG(list.v[i]),
+                           why);
+    }
+    return true;
+}
+
+static bool check_advertised(struct str address, struct err *err)
+{
+    struct str host, port;
+    const char *why;
+    struct gossip_addr parsed;
+    bool deduced = address.n == 0 || (host_port_split(address, &host, &port, &why) && host.n == 0);
+    return deduced || gossip_addr_parse(address, &parsed) ||
+           err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(address));
+}
+
+static bool check_cluster(const struct options *o, struct err *err)
+{
+    struct gossip_io_options io = { 0 };
+    if (!check_addresses("cluster.listen-address",
+                         (struct str_list){ &o->cluster_listen_address, 1 }, err) ||
+        !check_addresses("cluster.peer", o->cluster_peers, err) ||
+        !check_advertised(o->cluster_advertise_address, err))
+        return false;
+    if (!mesh_options_fill(o, fs_posix(), &io, err))
+        return err_wrap(err, "unable to initialize gossip mesh");
+    mesh_options_release(&io);
+    return true;
+}
+
+static bool say_cluster(const struct options *o, struct err *err)
+{
+    if (o->cluster_listen_address.n == 0) {
+        printf("  cluster: disabled\n");
+        return true;
+    }
+    printf("  cluster: %.*s TCP and UDP, %zu peers named%s\n", STR_ARG(o->cluster_listen_address),
+           o->cluster_peers.n,
+           o->cluster_tls_config.n        ? ", mutual TLS"
+           : o->cluster_secret_key_file.n ? ", encrypted"
+                                          : "");
+    return check_cluster(o, err);
+}
+
+/* What an earlier run left there may be another user's: the usual end of a start after a change of user. */
+static bool check_left(struct str path, const char *const *names, int mode, struct err *err)
+{
+    struct buf b = { 0 };
+    bool ok = true;
+    for (; ok && *names; names++) {
+        buf_reset(&b);
+        buf_printf(&b, "%.*s/%s", STR_ARG(path), *names);
+        ok = access(b.p, mode) == 0 || errno == ENOENT || errno == ENOTDIR ||
+             err_errno(err, errno, "open %s", b.p);
+    }
+    buf_deinit(&b);
+    return ok;
+}
+
+/* Only a receiver's fails the check. Those of jobs are mostly a pod's, and the file is checked where they are not. */
+static void say_secret(void *arg, struct str field, const struct err *err)
+{
+    struct err *first = arg;
+    if (!str_starts(field, STR("receivers")))
+        fprintf(stderr, "warning: %.*s: %s\n", STR_ARG(field), err->text);
+    else if (first->code == ERR_NONE)
+        err_set(first, ERR_NOT_FOUND, "%.*s: %s", STR_ARG(field), err->text);
+}
+
+static bool say_alert_half(const struct config *c, const struct options *o, struct err *err)
+{
+    if (!c->alert_half) {
+        printf("alert half: no (no route in the file)\n");
+        return true;
+    }
+    const struct generation_options options = { .external_url = STR("http://localhost"),
+                                                .hostname = STR("localhost"),
+                                                .fs = fs_posix() };
+    struct generation *g =
+        generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
+    if (!g)
+        return false;
+    generation_release(g);
+    printf("alert half: yes (route, %zu receivers, %zu inhibit rules, %zu template patterns)\n",
+           c->receivers_count, c->inhibit_rules_count, c->templates.n);
+    printf("  data: %.*s\n", STR_ARG(o->storage_path));
+    static const char *const left[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
+    return check_left(o->storage_path, left, R_OK, err) && say_cluster(o, err);
+}
+
+static bool say_bucket(const struct config *c, const struct options *o, struct err *err)
+{
+    struct objstore *bucket;
+    bool ok = shipping_read(o, c, fs_posix(), &bucket, err);
+    if (ok && bucket)
+        printf("  bucket: %.*s\n", STR_ARG(objstore_name(bucket)));
+    objstore_free(bucket);
+    return ok;
+}
+
+/* Would the process be able to write this file? Its folder has to be there. Nothing is made. */
+static bool check_file(struct str path, struct err *err)
+{
+    struct buf b = { 0 };
+    buf_str(&b, path);
+    bool ok = path.n == 0 || access(b.p, W_OK) == 0;
+    if (!ok && errno == ENOENT) {
+        size_t slash = str_rfind_byte(path, '/');
+        buf_truncate(&b, slash == STR_NPOS ? 0 : slash + 1);
+        buf_byte(&b, '.');
+        ok = access(b.p, W_OK | X_OK) == 0;
+    }
+    buf_deinit(&b);
+    return ok || err_errno(err, errno, "\"%.*s\" cannot be written", STR_ARG(path));
+}
+
+static bool check_logs(const struct config *c, struct err *err)
+{
+    bool ok = check_file(c->global.prometheus.query_log_file, err);
+    for (size_t i = 0; ok && i < c->prometheus.jobs_count; i++)
+        ok = check_file(c->prometheus.jobs[i]->failure_log_file, err);
+    return ok;
+}
+
+/* Far ends that could not be spoken to. */
+static bool check_clients(const struct config *c, struct err *err)
+{
+    return remote_sender_check(c->prometheus.remote_write, c->prometheus.remote_write_count, err) &&
+           remote_reading_check(c, err) && alert_delivery_check(c, err) && scraping_check(c, err);
+}
+
+static void print_finding(void *count, const struct config_finding *finding)
+{
+    ++*(size_t *)count;
+    fprintf(stderr, "error: %.*s:%u: %.*s: %.*s\n", STR_ARG(finding->file), finding->line,
+            STR_ARG(finding->field), STR_ARG(finding->message));
+}
+
+/* Most errors of the rule file parser begin with "line:column: ". */
+static void print_rule_error(void *count, struct str file, struct str error)
+{
+    ++*(size_t *)count;
+    fprintf(stderr, "error: %.*s:%s%.*s\n", STR_ARG(file),
+            error.n && ascii_is_digit(error.p[0]) ? "" : " ", STR_ARG(error));
+}
+
+/* Prints every mistake in templates and rule files, so that one run shows all of them. */
+static bool check_templates_and_rules(const struct config *c, const struct features *f,
+                                      struct err *err)
+{
+    size_t count = 0;
+    config_lint(c, fs_posix(), print_finding, &count);
+
+    const struct rules_load_options options = { .fs = fs_posix(),
+                                                .features = prometheus_promql_features(f),
+                                                .report = print_rule_error,
+                                                .report_arg = &count };
+    struct rules_loaded *rules = rules_load(c, &options, err);
+    bool ok = rules != NULL;
+    if (rules)
+        rules_loaded_free(rules);
+
+    if (count)
+        return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count,
+                       count == 1 ? "" : "s");
+    return ok;
+}
+
+static bool say_prometheus_half(const struct config *c, const struct options *o, struct err *err)
+{
+    const struct prometheus_config *p = &c->prometheus;
+    if (!p->present) {
+        printf("Prometheus half: no (none of its sections in the file)\n");
+        return true;
+    }
+    const struct {
+        const char *name;
+        bool there;
+    } sections[] = {
+        { "storage", p->storage.tsdb || p->storage.exemplars },
+        { "scrape_configs", p->scrape_configs_count },
+        { "scrape_config_files", p->scrape_config_files.n },
+        { "rule_files", p->rule_files.n },
+        { "alerting", p->alerting.alertmanagers_count },
+        { "remote_write", p->remote_write_count },
+        { "remote_read", p->remote_read_count },
+    };
+    printf("Prometheus half: yes");
+    const char *before = " (";
+    for (size_t i = 0; i < ARRAY_LEN(sections); i++) {
+        if (!sections[i].there)
+            continue;
+        printf("%s%s", before, sections[i].name);
+        before = ", ";
+    }
+    printf("%s\n  data: %.*s\n", before[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
+    static const char *const left[] = { "lock", "wal", "chunks_head", "wbl", NULL };
+    return check_left(o->tsdb_path, left, R_OK | W_OK, err) && check_logs(c, err) &&
+           check_clients(c, err) && say_bucket(c, o, err);
+}
+
+static void say_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
+{
+    printf("listen:");
+    for (size_t i = 0; i < o->web_listen_addresses.n; i++)
+        printf(" %.*s", STR_ARG(o->web_listen_addresses.v[i]));
+    if (o->web_listen_addresses.n == 0)
+        printf("%s%s", alerts ? " :9093" : "", prometheus ? " :9090" : "");
+    printf("%s\n", tls ? " with TLS" : "");
+}
+
+static bool check_folder(const char *flag, struct str path, struct err *err)
+{
+    return writable_folder(path, err) || err_wrap(err, "--%s", flag);
+}
+
+bool check_flags(const struct config *c, const struct options *o, struct err *err)
+{
+    if (c->alert_half && !check_folder("storage.path", o->storage_path, err))
+        return false;
+    return !c->prometheus.present ||
+           (check_folder(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path,
+                         err) &&
+            (o->agent || o->ruler_path.n == 0 || check_folder("ruler.path", o->ruler_path, err)) &&
+            check_addresses("grpc-address",
+                            (struct str_list){ &o->grpc_address, o->grpc_address.n > 0 }, err) &&
+            prometheus_half_check(o, fs_posix(), err));
+}
+
+bool check_and_say(const struct config *c, const struct options *o, const struct features *f,
+                   struct err *err)
+{
+    bool tls = false;
+    if (!check_templates_and_rules(c, f, err))
+        return false;
+    for (size_t i = 0; i < o->config_files.n; i++)
+        printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
+    if (!say_alert_half(c, o, err) || !check_web_file(o, &tls, err) ||
+        !check_addresses("web.listen-address", o->web_listen_addresses, err))
+        return false;
+    if (!say_prometheus_half(c, o, err))
+        return false;
+    struct err secret = { 0 };
+    secret_files_check(c, say_secret, &secret);
+    if (secret.code != ERR_NONE)
+        return err_copy(err, &secret);
+    say_addresses(o, c->alert_half, c->prometheus.present, tls);
+    return true;
+}

@@ -1,0 +1,21 @@
+/* One glob at a time; later files replace earlier definitions, as the set does it. */
+#include "server/config/template_files.h"
+
+#include "base/buf.h"
+#include "base/fs.h"
+#include "base/glob.h"
+
+bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob, struct err *err)
+{
+    struct buf names = { 0 }, text = { 0 };
+    bool ok = glob_list(fs, glob, &names, err);
+    struct str rest = buf_view(&names), name;
+    while (ok && rest.n && str_split(&rest, '\0', &name)) {
+        buf_reset(&text);
+        ok = fs_read_file(fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, err) &&
+             template_set_parse(set, fs_name_of(name), buf_view(&text), err);
+    }
+    buf_deinit(&names);
+    buf_deinit(&text);
+    return ok;
+}

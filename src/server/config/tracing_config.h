@@ -1,0 +1,27 @@
+/* `tracing`: accepted and checked, but nothing is exported; a notice says so. Shared by both halves. */
+#ifndef TOCSIN_SERVER_CONFIG_TRACING_CONFIG_H
+#define TOCSIN_SERVER_CONFIG_TRACING_CONFIG_H
+
+#include "base/yaml/bind.h"
+#include "io/http/client_config.h"
+
+/* A header of Alertmanager's form, or a plain text as Prometheus has it. */
+struct tracing_header {
+    struct str name, text;
+    struct str_list values, secrets, files;
+};
+struct tracing_config {
+    struct str client_type; /* grpc, http */
+    struct str endpoint;
+    double sampling_fraction;
+    bool insecure;
+    struct http_tls_config *tls_config;
+    struct tracing_header *headers;
+    size_t headers_count;
+    struct str compression;
+    int64_t timeout_ms;
+    uint32_t line;
+};
+extern const struct bind_type tracing_config_bind;
+
+#endif

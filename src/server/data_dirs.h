@@ -1,0 +1,24 @@
+/* Chooses the data directories of a server that runs both components.
+ *
+ * The Alertmanager component stores its state in --storage.path and the Prometheus component in
+ * --storage.tsdb.path. Their file names do not collide, so they can share a directory, as they do
+ * by default. If the command line sets only one of the two flags, that directory is used for both.
+ *
+ * Existing data is never left behind. If the other component has data in its default directory and
+ * none in the shared one, it keeps the default directory and a warning is logged.
+ *
+ * Both functions are called on the main thread during startup. */
+#ifndef TOCSIN_SERVER_DATA_DIRS_H
+#define TOCSIN_SERVER_DATA_DIRS_H
+
+#include "server/config/config.h"
+#include "server/options/options.h"
+
+/* Sets o->storage_path or o->tsdb_path by the rule above. Looks at directories through `fs` and
+ * creates nothing. Does nothing in agent mode, or if only one component runs. */
+void data_dirs_choose(struct options *o, const struct config *c, struct fs *fs);
+
+/* Logs the absolute data directory of each component that runs. */
+void data_dirs_log(const struct options *o, const struct config *c);
+
+#endif

@@ -1,0 +1,119 @@
+#include "server/prometheus/feature_list.h"
+
+#include "base/json/writer.h"
+#include "base/mem.h"
+#include "discovery/discovery_config.h"
+#include "model/template/template.h"
+#include "promql/promql.h"
+
+#include <stdlib.h>
+
+#define FEATURES_MAX 400
+
+struct row {
+    const char *category;
+    struct str name;
+    bool on;
+};
+struct list {
+    struct row v[FEATURES_MAX];
+    size_t n;
+};
+
+static void add(void *arg, const char *category, struct str name, bool on)
+{
+    struct list *l = arg;
+    ASSERT(l->n < FEATURES_MAX);
+    l->v[l->n++] = (struct row){ category, name, on };
+}
+
+static void add_function(void *arg, struct str name)
+{
+    add(arg, "templating_functions", name, true);
+}
+
+static void add_mechanism(void *arg, struct str name, bool built)
+{
+    add(arg, "service_discovery_providers", name, built);
+}
+
+/* What stands in no other table. */
+static void add_server(struct list *l, const struct options *o, const struct features *f)
+{
+    const struct row rows[] = {
+        { "api", STR("admin"), o->web_enable_admin_api },
+        { "api", STR("exclude_alerts"), true },
+        { "api", STR("label_values_match"), true },
+        { "api", STR("lifecycle"), o->web_enable_lifecycle },
+        { "api", STR("openapi_3.1"), true },
+        { "api", STR("openapi_3.2"), false },
+        { "api", STR("otlp_write_receiver"), o->web_enable_otlp_receiver },
+        { "api", STR("query_stats"), true },
+        { "api", STR("query_warnings"), true },
+        { "api", STR("remote_write_receiver"), o->web_enable_remote_write_receiver },
+        { "api", STR("search"), false },
+        { "api", STR("time_range_labels"), true },
+        { "api", STR("time_range_series"), true },
+        { "otlp_receiver", STR("delta_conversion"), false },
+        { "otlp_receiver", STR("native_delta_ingestion"),
+          feature_on(f, FEATURE_OTLP_NATIVE_DELTA) },
+        { "prometheus", STR("agent_mode"), o->agent },
+        { "prometheus", STR("auto_reload_config"),
+          o->config_auto_reload || feature_on(f, FEATURE_AUTO_RELOAD) },
+        { "prometheus", STR("server_mode"), !o->agent },
+        { "rules", STR("concurrent_rule_eval"), feature_on(f, FEATURE_CONCURRENT_RULE_EVAL) },
+        { "rules", STR("keep_firing_for"), true },
+        { "rules", STR("query_offset"), true },
+        { "scrape", STR("extra_scrape_metrics"), true },
+        { "scrape", STR("start_timestamp_zero_ingestion"), feature_on(f, FEATURE_START_ZEROS) },
+        { "scrape", STR("type_and_unit_labels"), feature_on(f, FEATURE_TYPE_AND_UNIT_LABELS) },
+        { "tsdb", STR("delayed_compaction"), false },
+        { "tsdb", STR("exemplar_storage"), feature_on(f, FEATURE_EXEMPLAR_STORAGE) },
+        { "tsdb", STR("histograms_st_encoding"), false },
+        { "tsdb", STR("isolation"), true },
+        { "tsdb", STR("native_histograms"), true },
+        { "tsdb", STR("st_storage"), false },
+        { "tsdb", STR("use_uncached_io"), false },
+        { "tsdb", STR("xor2_encoding"), false },
+        { "ui", STR("ui_v2"), false },
+        { "ui", STR("ui_v3"), true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        add(l, rows[i].category, rows[i].name, rows[i].on);
+}
+
+static int by_place(const void *x, const void *y)
+{
+    const struct row *a = x, *b = y;
+    int order = str_cmp(str_c(a->category), str_c(b->category));
+    return order ? order : str_cmp(a->name, b->name);
+}
+
+struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
+                             unsigned promql)
+{
+    struct list *l = MEM_NEW(struct list);
+    struct buf out = { 0 };
+    struct json_writer w;
+    add_server(l, o, f);
+    promql_list_features(promql, add, l);
+    template_list_functions(TEMPLATE_PROMETHEUS, add_function, l);
+    discovery_list_kinds(add_mechanism, l);
+    qsort(l->v, l->n, sizeof *l->v, by_place);
+    json_writer_init(&w, &out);
+    jw_object(&w);
+    for (size_t i = 0; i < l->n; i++) {
+        bool first = i == 0 || !str_eq(str_c(l->v[i - 1].category), str_c(l->v[i].category));
+        if (first && i)
+            jw_object_end(&w);
+        if (first) {
+            jw_key_object(&w, str_c(l->v[i].category));
+        }
+        jw_kv_bool(&w, l->v[i].name, l->v[i].on);
+    }
+    jw_object_end(&w);
+    jw_object_end(&w);
+    struct str json = arena_str_take(a, &out);
+    mem_free(l);
+    return json;
+}

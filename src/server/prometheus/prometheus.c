@@ -1,0 +1,587 @@
+/* What /api/v1 needs to know is put together here; queries are handed to the query threads (query_pool.c). The store's
+ * maintenance (head to blocks, checkpoints, merging, retention) runs once a minute on a thread of
+ * its own. */
+#include "server/prometheus/prometheus.h"
+
+#include "base/mem.h"
+#include "base/num.h"
+#include "base/url/url.h"
+#include "base/version.h"
+#include "discovery/stats.h"
+#include "io/os/clock_io.h"
+#include "io/os/loop.h"
+#include "io/os/thread.h"
+#include "server/options/flag_list.h"
+#include "server/prometheus/bucket_storage.h"
+#include "server/prometheus/feature_list.h"
+#include "server/prometheus/ha_tracker.h"
+#include "server/prometheus/remote_storage.h"
+#include "server/prometheus/replica_storage.h"
+#include "server/prometheus/scrape_manager.h"
+#include "server/prometheus/shipper.h"
+#include "server/prometheus/store_api.h"
+#include "server/query/api_queries.h"
+#include "server/query/store_server.h"
+#include "server/remote_write/remote_write.h"
+#include "server/ruler/alert_delivery.h"
+#include "server/ruler/api_rules.h"
+#include "server/ruler/rules_thread.h"
+#include "tsdb/tsdb.h"
+
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#define MAINTENANCE_MS 60000
+#define AGENT_KEEP_MS                                                                              \
+    (30 * 60 * 1000) /* what an agent has in memory is from the last one and a half of these */
+#define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
+#define EXEMPLARS_DEFAULT    100000
+
+struct prometheus_half_stats {
+    struct gauge build_info, reload_ok, reload_time, retention_percentage;
+};
+
+struct prometheus_half {
+    struct prometheus_half_options o;
+    const struct process *process; /* o's */
+    struct arena arena;
+    struct tsdb *db;
+    struct prometheus_half_stats stats;
+    struct api_v1 api;
+    struct api_queries queries;
+    struct discovery_stats *discovery;
+    struct alert_delivery *delivery;
+    struct api_rules *api_rules; /* NULL: without --ruler.path */
+    struct rules_thread *rules;
+    struct scraping *scraping;
+    struct remote_sending *sending;
+    struct remote_reader *reader;
+    struct ha_tracking *pairs;
+    struct shipping *shipping;
+    struct replica_reading *replicas; /* NULL: they are not asked */
+    struct store_api store_api;
+    struct loop *loop;
+    struct thread thread;
+    struct loop_timer timer;
+    atomic_bool stopping;
+};
+
+static const struct metric_desc metrics[] = {
+    METRIC(
+        GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
+        "Always 1. The labels give the Prometheus release that tocsin is compatible with and "
+        "tocsin's own revision.",
+        "branch=HEAD,goarch=" VERSION_ARCH
+        ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
+    METRIC(GAUGE, struct prometheus_half_stats, reload_ok,
+           "prometheus_config_last_reload_successful",
+           "1 if the latest attempt to load the configuration succeeded, 0 if the previous "
+           "configuration is still in use."),
+    METRIC(GAUGE, struct prometheus_half_stats, reload_time,
+           "prometheus_config_last_reload_success_timestamp_seconds",
+           "Unix time at which the active configuration was loaded."),
+    METRIC(
+        GAUGE, struct prometheus_half_stats, retention_percentage,
+        "prometheus_tsdb_retention_limit_percentage",
+        "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
+};
+
+/* ---- settings: the file's section wins over the flags ---- */
+
+struct settings {
+    int64_t retention_ms, out_of_order_ms;
+    uint64_t retention_bytes; /* of samples, whichever way it was given */
+    int64_t size_bytes;       /* as it was given */
+    double percentage;        /* of the disk; goes before the size */
+    size_t exemplars_max;
+};
+
+/* What the disk has in all; 0: it does not say. */
+static uint64_t disk_bytes(struct str path)
+{
+    struct buf b = { 0 };
+    struct statvfs fs;
+    buf_str(&b, path);
+    uint64_t bytes = statvfs(b.p, &fs) == 0 ? (uint64_t)fs.f_blocks * fs.f_frsize : 0;
+    buf_deinit(&b);
+    return bytes;
+}
+
+static struct settings settings_of(const struct prometheus_half *p, const struct config *c)
+{
+    const struct options *o = p->process->options;
+    const struct storage_config *st = &c->prometheus.storage;
+    const struct tsdb_retention_config *retention = st->tsdb ? st->tsdb->retention : NULL;
+    struct settings s = { .out_of_order_ms = st->tsdb ? st->tsdb->out_of_order_time_window_ms : 0 };
+    s.size_bytes = o->tsdb_retention_bytes > 0 ? o->tsdb_retention_bytes : 0;
+    s.retention_ms = o->tsdb_retention_ms || o->tsdb_retention_bytes ? o->tsdb_retention_ms
+                                                                     : RETENTION_DEFAULT_MS;
+    if (retention) { /* without any bound: for ever */
+        s.retention_ms = retention->time_ms.set ? retention->time_ms.v : 0;
+        s.size_bytes = retention->size_bytes.set ? retention->size_bytes.v : 0;
+        s.percentage = retention->percentage;
+    }
+    s.retention_bytes = (uint64_t)s.size_bytes;
+    uint64_t disk = s.percentage > 0 ? disk_bytes(o->tsdb_path) : 0;
+    if (disk)
+        s.retention_bytes = (uint64_t)((double)disk * s.percentage / 100);
+    int64_t exemplars = st->exemplars ? st->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
+    s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0
+                          ? (size_t)exemplars
+                          : 0;
+    return s;
+}
+
+static void show_retention(struct prometheus_half *p, const struct settings *s)
+{
+    atomic_store(&p->api.retention_ms, s->retention_ms);
+    atomic_store(&p->api.retention_bytes, s->size_bytes);
+    atomic_store(&p->api.retention_percentage, s->percentage);
+    gauge_set(&p->stats.retention_percentage, s->percentage);
+}
+
+static uint64_t memory_limit(const struct options *o)
+{
+    return o->memory_limit_bytes > 0 ? (uint64_t)o->memory_limit_bytes : 0;
+}
+
+static bool open_store(struct prometheus_half *p, struct err *err)
+{
+    const struct options *o = p->process->options;
+    if (!fs_mkdir_all(p->process->fs, o->tsdb_path, err))
+        return false;
+    p->queries.protection = protection_new(p->process, memory_limit(o), &p->db);
+    struct settings s = settings_of(p, p->o.config);
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    const struct tsdb_options t = {
+        .fs = p->process->fs,
+        .dir = o->tsdb_path,
+        .block_ms = o->agent ? AGENT_KEEP_MS : o->tsdb_min_block_duration_ms,
+        .block_max_ms = o->tsdb_max_block_duration_ms,
+        .retention_ms = s.retention_ms,
+        .retention_bytes = s.retention_bytes,
+        .out_of_order_ms = s.out_of_order_ms,
+        .exemplars_max = s.exemplars_max,
+        .snapshot_on_shutdown =
+            feature_on(&p->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
+        .log_only = o->agent,
+        .no_overlap_compaction = !o->tsdb_allow_overlapping_compaction,
+        .no_lock = o->tsdb_no_lockfile,
+        .compression = !o->tsdb_wal_compression                            ? TSDB_PLAIN
+                       : str_eq(o->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD
+                                                                           : TSDB_SNAPPY,
+        .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
+        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
+        .seed = p->process->seed,
+        .replay = p->o.replay,
+        .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
+        .is_held = shipping_holds,
+        .held_arg = p->shipping,
+    };
+    show_retention(p, &s);
+    return tsdb_open(&t, clock_wall_ms(), &p->db, err);
+}
+
+/* ---- reload ---- */
+
+/* What is prepared is the file of the query log. */
+static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
+{
+    struct prometheus_half *p = arg;
+    struct fs_file *query_log;
+    bool ok = query_log_open(p->queries.log, c->global.prometheus.query_log_file, &query_log, err);
+    *prepared = query_log;
+    return ok;
+}
+
+static void drop(void *arg, void *prepared)
+{
+    query_log_drop(((struct prometheus_half *)arg)->queries.log, prepared);
+}
+
+static void commit(void *arg, void *prepared, struct reload_commit *rc)
+{
+    struct prometheus_half *p = arg;
+    const struct settings s = settings_of(p, rc->config);
+    tsdb_reconfigure(p->db, s.out_of_order_ms, s.retention_ms, s.retention_bytes, s.exemplars_max);
+    show_retention(p, &s);
+    atomic_store(&p->api.interval_ms, rc->config->global.prometheus.evaluation_interval_ms);
+    query_log_to(p->queries.log, prepared);
+    reload_committed(rc);
+}
+
+static void ended(void *arg, bool ok, wall_ms at)
+{
+    struct prometheus_half *p = arg;
+    gauge_set(&p->stats.reload_ok, ok);
+    gauge_set(&p->stats.reload_time, (double)at / 1000);
+    atomic_store(&p->api.reload_ok, ok);
+    atomic_store(&p->api.reloaded_at, at);
+    atomic_store(&p->api.reload_failed_at, ok ? 0 : clock_wall_ms());
+}
+
+/* ---- background ---- */
+
+static void maintain(void *arg)
+{
+    struct prometheus_half *p = arg;
+    tsdb_maintain(p->db, clock_wall_ms(), &p->stopping);
+}
+
+static void run(void *arg)
+{
+    struct prometheus_half *p = arg;
+    const int64_t every_ms = p->process->options->tsdb_block_reload_ms;
+    loop_timer_every(p->loop, &p->timer,
+                     every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
+    maintain(p);
+    loop_run(p->loop);
+}
+
+/* ---- queries ---- */
+
+unsigned prometheus_promql_features(const struct features *f)
+{
+    unsigned on = 0;
+    on |= feature_on(f, FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS) ? PROMQL_EXPERIMENTAL_FUNCTIONS : 0;
+    on |= feature_on(f, FEATURE_PROMQL_DELAYED_NAME_REMOVAL) ? PROMQL_DELAYED_NAME_REMOVAL : 0;
+    on |= feature_on(f, FEATURE_PROMQL_EXTENDED_RANGE_SELECTORS) ? PROMQL_EXTENDED_RANGES : 0;
+    on |= feature_on(f, FEATURE_PROMQL_BINOP_FILL_MODIFIERS) ? PROMQL_FILL_MODIFIERS : 0;
+    on |= feature_on(f, FEATURE_PROMQL_PER_STEP_STATS) ? PROMQL_PER_STEP_STATS : 0;
+    on |= feature_on(f, FEATURE_USE_START_TIMESTAMPS) ? PROMQL_START_TIMES : 0;
+    on |= feature_on(f, FEATURE_TYPE_AND_UNIT_LABELS) ? PROMQL_TYPE_AND_UNIT : 0;
+    return on;
+}
+
+/* People's queries may hold half of the memory that there is, at most PROMQL_MEMORY_MAX: rules, scrapes and the alert half go on
+ * whatever they ask. */
+static size_t queries_memory(struct fs *fs, uint64_t limit)
+{
+    struct buf text = { 0 };
+    struct err ignored;
+    uint64_t most, machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (fs_read_file(fs, STR("/sys/fs/cgroup/memory.max"), 64, &text, &ignored) &&
+        num_parse_u64(str_trim(buf_view(&text)), 10, &most) && most < machine)
+        machine = most;
+    buf_deinit(&text);
+    if (limit && limit < machine)
+        machine = limit;
+    return machine / 2 < PROMQL_MEMORY_MAX ? (size_t)(machine / 2) : PROMQL_MEMORY_MAX;
+}
+
+static bool ask_replicas(struct prometheus_half *p, struct err *err)
+{
+    struct storage_status head;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    storage_status(tsdb_storage(p->db), 0, &a, &head);
+    arena_deinit(&a);
+    const struct replica_reading_options o = {
+        .process = p->process,
+        .inner = p->api.storage,
+        .last = head.maxt,
+        .now = clock_wall_ms(),
+        .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
+        .retention_ms = atomic_load(&p->api.retention_ms)
+    };
+    if (!replica_reading_start(&o, &p->replicas, err))
+        return false;
+    if (p->replicas)
+        p->api.storage = replica_reading_storage(p->replicas);
+    return true;
+}
+
+static bool start_queries(struct prometheus_half *p, struct err *err)
+{
+    const struct options *o = p->process->options;
+    p->api.local = tsdb_storage(p->db);
+    struct store_source bucket;
+    const bool has_bucket = shipping_source(p->shipping, &bucket);
+    p->reader = remote_reading_start(
+        p->process,
+        has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload)
+                   : p->api.local,
+        &p->stopping);
+    p->api.storage = remote_reader_storage(p->reader);
+    p->api.read_samples_max =
+        o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
+    p->api.read_frame_bytes =
+        o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
+    p->api.features = prometheus_promql_features(&p->process->features);
+    p->api.features_json = feature_list_json(&p->arena, o, &p->process->features, p->api.features);
+    p->api.lookback_ms = o->query_lookback_delta_ms;
+    p->api.timeout_ms = o->query_timeout_ms;
+    p->api.budget.max_bytes = queries_memory(p->process->fs, memory_limit(o));
+    p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
+    atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    const struct queries_options q = { .concurrency = o->query_max_concurrency > 0
+                                                          ? (size_t)o->query_max_concurrency
+                                                          : 1,
+                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2,
+                                       .registry = p->process->registry };
+    p->queries.log =
+        query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
+    p->api.run = api_queries_run;
+    p->api.run_arg = &p->queries;
+    const struct queries_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2,
+                                       .thread_name = "remote-write" };
+    const struct queries_options r = { .thread_name = "remote-read",
+                                       .concurrency = o->remote_read_concurrent_limit > 0
+                                                          ? (size_t)o->remote_read_concurrent_limit
+                                                          : QUERIES_RUNNING_MAX };
+    return ask_replicas(p, err) && queries_start(&q, &p->queries.pools[API_V1_QUERIES], err) &&
+           queries_start(&w, &p->queries.pools[API_V1_WRITES], err) &&
+           queries_start(&r, &p->queries.pools[API_V1_READS], err);
+}
+
+/* ---- rules ---- */
+
+static bool open_api_rules(struct prometheus_half *p, struct err *err)
+{
+    if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
+        return true;
+    if (!api_rules_start(p->process, p->api.features, &p->api_rules, err))
+        return false;
+    p->api.client_rules = api_rules_ask;
+    p->api.client_rules_arg = p->api_rules;
+    return true;
+}
+
+static bool start_rules(struct prometheus_half *p, struct err *err)
+{
+    p->discovery = discovery_stats_new(p->process->registry);
+    p->delivery = alert_delivery_start(p->process, p->discovery, err);
+    if (!p->delivery || !open_api_rules(p, err))
+        return false;
+    const struct rules_thread_options rules = {
+        .process = p->process,
+        .features = p->api.features,
+        .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
+        .storage = remote_reader_storage(p->reader),
+        .queries = &p->queries,
+        .sink = alert_delivery_sink(p->delivery),
+        .api = p->api_rules,
+    };
+    p->rules = rules_thread_start(&rules, err);
+    p->api.rules = rules_thread_list;
+    p->api.rules_arg = p->rules;
+    p->api.alertmanagers = alert_delivery_places;
+    p->api.alertmanagers_arg = p->delivery;
+    return p->rules &&
+           (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
+}
+
+/* ---- scraping ---- */
+
+static void describe_outside(struct prometheus_half *p)
+{
+    const struct str_list *own = &p->process->options->web_listen_addresses;
+    struct str address = own->n ? own->v[0] : STR(":9090");
+    struct http_url outside;
+    struct err ignored;
+    p->api.pools = scraping_pools(p->scraping);
+    p->api.own_port = str_from(address, str_rfind_byte(address, ':') + 1);
+    if (http_url_parse(&p->arena, p->process->external_url, &outside, &ignored)) {
+        p->api.external_scheme = outside.scheme;
+        p->api.external_host = outside.host;
+    }
+}
+
+static bool start_scraping(struct prometheus_half *p, struct err *err)
+{
+    if (!scraping_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
+        return false;
+    remote_sending_targets(p->sending, scraping_pools(p->scraping));
+    describe_outside(p);
+    return true;
+}
+
+static bool is_on_disk(void *db, struct err *err)
+{
+    return tsdb_catch_up(db, err);
+}
+
+static bool start_receiving(struct prometheus_half *p, struct err *err)
+{
+    struct receiver_options r = {
+        .storage = p->api.local,
+        .registry = p->process->registry,
+        .seed = p->process->seed,
+        .is_on_disk = is_on_disk,
+        .disk_arg = p->db,
+        .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS)
+    };
+    if (p->process->options->ha_enable) {
+        if (!ha_tracking_start(p->process, &p->pairs, err))
+            return false;
+        ha_tracking_join(p->pairs, &r);
+    }
+    p->api.receiver = receiver_new(&r);
+    return true;
+}
+
+static const struct str mesh_keys[] = { STR_INIT(HA_TRACKING_MESH_KEY),
+                                        STR_INIT(API_RULES_MESH_KEY) };
+const struct str_list prometheus_half_mesh_keys = { mesh_keys, ARRAY_LEN(mesh_keys) };
+
+void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str bytes)
+{
+    if (p->pairs && str_eq(key, STR(HA_TRACKING_MESH_KEY)))
+        ha_tracking_heard(p->pairs, bytes);
+    else if (p->api_rules && str_eq(key, STR(API_RULES_MESH_KEY)))
+        api_rules_heard(p->api_rules, bytes);
+}
+
+static bool start_store_api(struct prometheus_half *p, struct err *err)
+{
+    p->store_api = (struct store_api){ .process = p->process,
+                                       .api = &p->api,
+                                       .protection = p->queries.protection };
+    return store_api_start(&p->store_api, err);
+}
+
+struct api_v1 *prometheus_half_api(struct prometheus_half *p)
+{
+    return &p->api;
+}
+
+/* ---- start and end ---- */
+
+/* Prometheus shows what it has made of its flags at the start: a sidecar, and whoever asks how far back the data goes, count on that. */
+static void describe_flags(struct prometheus_half *p)
+{
+    static const struct str address = STR_INIT("0.0.0.0:9090"),
+                            messages[] = { STR_INIT("prometheus.WriteRequest"),
+                                           STR_INIT("io.prometheus.write.v2.Request") };
+    const struct settings s = settings_of(p, p->o.config);
+    struct options o = *p->process->options;
+    o.tsdb_retention_ms = s.retention_ms;
+    o.tsdb_retention_bytes = s.size_bytes;
+    o.web_route_prefix = p->o.route_prefix.n ? p->o.route_prefix : STR("/");
+    if (o.tsdb_max_block_duration_ms == 0 && !o.agent)
+        o.tsdb_max_block_duration_ms = tsdb_block_max_ms(s.retention_ms);
+    if (o.web_listen_addresses.n == 0)
+        o.web_listen_addresses = (struct str_list){ &address, 1 };
+    if (o.web_remote_write_messages.n == 0)
+        o.web_remote_write_messages = (struct str_list){ messages, ARRAY_LEN(messages) };
+    p->api.flags = flag_values(&p->arena, &tocsin_command, &o, &p->api.flags_count);
+}
+
+static void describe_server(struct prometheus_half *p)
+{
+    char cwd[4096];
+    p->api.registry = p->process->registry;
+    p->api.replay = p->o.replay;
+    describe_flags(p);
+    p->api.receive_enabled = p->process->options->web_enable_remote_write_receiver;
+    p->api.otlp_enabled = p->process->options->web_enable_otlp_receiver;
+    p->api.otlp_delta = feature_on(&p->process->features, FEATURE_OTLP_NATIVE_DELTA);
+    p->api.receive_messages = p->process->options->web_remote_write_messages;
+    p->api.is_agent = p->process->options->agent;
+    p->api.admin_enabled = p->process->options->web_enable_admin_api;
+    p->api.version = STR(VERSION_OF_PROMETHEUS);
+    p->api.revision = STR("tocsin-" TOCSIN_VERSION);
+    p->api.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
+    p->api.hostname = p->process->hostname;
+    p->api.started = p->o.started;
+}
+
+/* *out stays NULL if all are allowed. */
+static bool allow_origins(const struct options *o, struct regex **out, struct err *err)
+{
+    return str_eq(o->web_cors_origin, STR(".*")) ||
+           (*out = regex_compile(o->web_cors_origin, REGEX_ANCHORED, err)) != NULL ||
+           err_wrap(err, "web.cors.origin");
+}
+
+bool prometheus_half_check(const struct options *o, struct fs *fs, struct err *err)
+{
+    struct regex *origins = NULL;
+    bool ok = allow_origins(o, &origins, err) && store_api_check(o, fs, err);
+    regex_release(origins);
+    if (ok && o->query_replica_labels.n && (o->grpc_address.n == 0 || o->grpc_cert_file.n))
+        return err_set(err, ERR_INVALID,
+                       "--query.replica-label: replicas are asked at the port of --grpc-address, "
+                       "which has to be given, and without TLS");
+    return ok;
+}
+
+static bool start(struct prometheus_half *p, struct err *err)
+{
+    if (!shipping_open(p->process, &p->shipping, err))
+        return false;
+    if (!open_store(p, err))
+        return err_wrap(err, "opening storage failed");
+    tsdb_register_metrics(p->db, p->process->registry);
+    metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
+    gauge_set(&p->stats.build_info, 1);
+    if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
+        !thread_start(&p->thread, "tsdb", run, p, err))
+        return false;
+    reload_add(p->process->reload,
+               &(struct reload_participant){
+                   .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
+    return start_receiving(p, err) && remote_sending_start(p->process, p->db, &p->sending, err) &&
+           start_rules(p, err) && start_scraping(p, err) && shipping_start(p->shipping, err) &&
+           start_store_api(p, err);
+}
+
+bool prometheus_half_start(const struct prometheus_half_options *options,
+                           struct prometheus_half **out, struct err *err)
+{
+    struct prometheus_half *p = *out = MEM_NEW(struct prometheus_half);
+    p->o = *options;
+    p->process = options->process;
+    arena_init(&p->arena, ARENA_NO_LIMIT);
+    describe_server(p);
+    p->loop = loop_new_timed("tsdb");
+    p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
+    return start(p, err);
+}
+
+void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
+{
+    if (!p)
+        return;
+    atomic_store(&p->stopping, true);
+    store_server_stop(p->store_api.server); /* its clients ask for rules, too */
+    api_rules_stop(p->api_rules);
+    rules_thread_stop(p->rules);
+    alert_delivery_stop(p->delivery, drain_ms);
+    replica_reading_quiesce(p->replicas);
+    p->store_api.server = NULL;
+    p->rules = NULL;
+    p->delivery = NULL;
+}
+
+void prometheus_half_stop(struct prometheus_half *p)
+{
+    if (!p)
+        return;
+    prometheus_half_quiesce(p, 0);
+    shipping_stop(p->shipping);
+    loop_stop(p->loop);
+    thread_join(&p->thread);
+    for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
+        queries_stop(p->queries.pools[i]);
+    receiver_free(p->api.receiver);
+    ha_tracking_stop(p->pairs);
+    api_rules_free(p->api_rules);
+    replica_reading_stop(p->replicas);
+    remote_reader_free(p->reader);
+    query_log_free(p->queries.log);
+    if (p->sending)
+        remote_sending_targets(p->sending, NULL);
+    scraping_stop(p->scraping);
+    remote_sending_stop(p->sending);
+    discovery_stats_free(p->discovery);
+    tsdb_close(p->db);
+    protection_free(p->queries.protection);
+    shipping_free(p->shipping);
+    loop_free(p->loop);
+    regex_release(p->api.cors_origin);
+    arena_deinit(&p->arena);
+    mem_free(p);
+}

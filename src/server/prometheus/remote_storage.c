@@ -1,0 +1,40 @@
+/* A reload is in force with the next query; those that run keep the entries that they began with. */
+#include "server/prometheus/remote_storage.h"
+
+#include "base/version.h"
+#include "io/http_client/http_client.h"
+#include "io/net/tls.h"
+#include "io/os/fs_posix.h"
+#include "server/config/config.h"
+
+bool remote_reading_check(const struct config *c, struct err *err)
+{
+    for (size_t i = 0; i < c->prometheus.remote_read_count; i++)
+        if (!tls_check_client_config(&c->prometheus.remote_read[i].http, fs_posix(), err))
+            return err_wrap(err, "remote_read[%zu]", i);
+    return true;
+}
+
+static void commit(void *arg, void *prepared, struct reload_commit *rc)
+{
+    const struct config *c = rc->config;
+    (void)prepared;
+    remote_reader_apply(arg, c->prometheus.remote_read, c->prometheus.remote_read_count,
+                        c->global.prometheus.external, (void *)(uintptr_t)c);
+    reload_committed(rc);
+}
+
+struct remote_reader *remote_reading_start(const struct process *p, struct storage *local,
+                                           const _Atomic bool *stop)
+{
+    struct remote_reader *r = remote_reader_new(
+        &(struct remote_reader_options){ .local = local,
+                                         .margin_ms = 2 * p->options->tsdb_min_block_duration_ms,
+                                         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+                                         .retain = config_owner_retain,
+                                         .release = config_owner_release,
+                                         .stop = stop });
+    reload_add(p->reload, &(struct reload_participant){
+                              .arg = r, .check = remote_reading_check, .commit = commit });
+    return r;
+}

@@ -1,0 +1,170 @@
+#include "server/query/store_server.h"
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "io/grpc/grpc_server.h"
+#include "io/net/tls.h"
+#include "longterm/storeapi/reflection.h"
+
+#define DAY_MS ((int64_t)24 * 3600 * 1000) /* for who names no end */
+
+struct store_server {
+    struct store_server_options o;
+    struct queries *queries;
+    struct grpc_server *grpc;
+    struct tls_server_spec spec;
+    struct tls_server *tls; /* the gRPC loop's */
+};
+
+struct job {
+    struct query_job base;
+    struct store_server *server;
+    struct grpc_call *call;
+    _Atomic int stop;
+};
+
+static bool send(void *arg, struct str message)
+{
+    struct job *j = arg;
+    return !atomic_load(&j->stop) && grpc_call_send(j->call, message);
+}
+
+static void run(struct query_job *base)
+{
+    struct job *j = container_of(base, struct job, base);
+    const struct store_server_options *o = &j->server->o;
+    struct err err = { 0 };
+    int status;
+    store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j,
+                &status, &err);
+    query_job_ended(base);
+    grpc_call_finish(j->call, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
+    mem_free(j);
+}
+
+static void refuse(struct query_job *base, const char *why)
+{
+    struct job *j = container_of(base, struct job, base);
+    grpc_call_finish(j->call, GRPC_UNAVAILABLE, str_c(why));
+    mem_free(j);
+}
+
+static bool is_wanted(struct query_job *base)
+{
+    return !grpc_call_gone(container_of(base, struct job, base)->call);
+}
+
+static void handle(void *arg, struct grpc_call *c)
+{
+    struct store_server *s = arg;
+    struct job *j = MEM_NEW(struct job);
+    j->base = (struct query_job){ .run = run,
+                                  .refuse = refuse,
+                                  .is_wanted = is_wanted,
+                                  .stop = &j->stop,
+                                  .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
+    j->server = s;
+    j->call = c;
+    queries_submit(s->queries, &j->base);
+}
+
+/* ---- TLS ---- */
+
+static struct tls_server *tls(void *arg)
+{
+    struct store_server *s = arg;
+    struct err err;
+    if (tls_server_changed(s->tls)) {
+        struct tls_server *fresh = tls_server_load(&s->spec, s->o.fs, &err);
+        if (fresh) {
+            tls_server_release(s->tls);
+            s->tls = fresh;
+        } else {
+            log_error("the certificate of the gRPC server has changed, and cannot be read; the old "
+                      "one stays in use",
+                      LOG_ERR(&err));
+        }
+    }
+    return tls_server_retain(s->tls);
+}
+
+int store_tls_version(struct str text)
+{
+    static const struct {
+        struct str text;
+        int version;
+    } versions[] = { { STR_INIT("1.0"), HTTP_TLS_10 },
+                     { STR_INIT("1.1"), HTTP_TLS_11 },
+                     { STR_INIT("1.2"), HTTP_TLS_12 },
+                     { STR_INIT("1.3"), HTTP_TLS_13 } };
+    for (size_t i = 0; i < ARRAY_LEN(versions); i++)
+        if (str_eq(text, versions[i].text))
+            return versions[i].version;
+    return 0;
+}
+
+static bool load_tls(struct store_server *s, struct err *err)
+{
+    const struct store_server_options *o = &s->o;
+    if (o->cert_file.n == 0 && o->key_file.n == 0)
+        return o->client_ca_file.n == 0 ||
+               err_set(
+                   err, ERR_INVALID,
+                   "when a client CA is used a server key and certificate must also be provided");
+    if (o->cert_file.n == 0 || o->key_file.n == 0)
+        return err_set(err, ERR_INVALID, "both server key and certificate must be provided");
+    s->spec = (struct tls_server_spec){ .cert_file = o->cert_file,
+                                        .key_file = o->key_file,
+                                        .client_ca_file = o->client_ca_file,
+                                        .client_auth = o->client_ca_file.n
+                                                           ? TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY
+                                                           : TLS_CLIENT_AUTH_NONE,
+                                        .min_version = store_tls_version(o->min_tls_version) };
+    s->tls = tls_server_load(&s->spec, o->fs, err);
+    return s->tls != NULL;
+}
+
+bool store_server_check(const struct store_server_options *o, struct err *err)
+{
+    struct store_server s = { .o = *o };
+    bool ok = load_tls(&s, err);
+    tls_server_release(s.tls);
+    return ok;
+}
+
+/* ---- life ---- */
+
+struct store_server *store_server_start(const struct store_server_options *o, struct err *err)
+{
+    struct store_server *s = MEM_NEW(struct store_server);
+    s->o = *o;
+    const struct queries_options q = { .concurrency = o->concurrency, .thread_name = "store" };
+    bool ok = load_tls(s, err) && queries_start(&q, &s->queries, err);
+    const struct grpc_server_options g = { .address = o->address,
+                                           .handle = handle,
+                                           .arg = s,
+                                           .reflect = store_reflect,
+                                           .tls = s->tls ? tls : NULL };
+    if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {
+        struct buf at = { 0 };
+        addr_write(&at, grpc_server_address(s->grpc));
+        log_info("listening for StoreAPI gRPC", LOG_CSTR("service", "gRPC/server"),
+                 LOG_STR("address", buf_view(&at)));
+        buf_deinit(&at);
+        return s;
+    }
+    store_server_stop(s);
+    return NULL;
+}
+
+void store_server_stop(struct store_server *s)
+{
+    if (!s)
+        return;
+    if (s->grpc)
+        grpc_server_stop(s->grpc);
+    queries_stop(s->queries);
+    grpc_server_free(s->grpc);
+    tls_server_release(s->tls);
+    mem_free(s);
+}

@@ -1,0 +1,378 @@
+/* A batch comes on the thread that evaluated the rule, is relabelled there by the configuration in force, and parts: to the alert
+ * thread as a question like any client's, and as mail to the loop of this file, which sends to other Alertmanagers.
+ *
+ * Bounds: INBOX_MAX batches wait for the loop; a batch that finds it full is dropped and told, and the rules say it again. */
+#include "server/ruler/alert_delivery.h"
+
+#include "base/lock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/utf8.h"
+#include "base/version.h"
+#include "io/net/tls.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/loop_thread.h"
+#include "rules/notifier/notifier_io.h"
+#include "server/ruler/own_address.h"
+
+#define INBOX_MAX 10000
+
+struct alert_delivery {
+    const struct process *process;
+    struct alert_sink sink;
+    struct loop *loop;
+    struct loop_thread thread;
+    struct mailbox *inbox;
+    struct forward_io *io;
+    atomic_bool full; /* told once */
+
+    struct lock lock;                       /* guards the members that follow. Rank: leaf */
+    const struct config *config;            /* in force */
+    const struct alertmanager_config *self; /* In `config`; see find_self(). May be NULL. */
+    struct forward_places places;
+    struct arena places_arena;
+
+    struct reload_commit *commit;
+    struct loop_call apply_call;
+};
+
+/* A batch on its way, with all that it points at. */
+struct batch {
+    struct mail mail;
+    struct api_ask ask;
+    struct arena arena;
+    struct alert_spec *alerts;
+    size_t n;
+};
+
+static void batch_free(struct batch *b)
+{
+    arena_deinit(&b->arena);
+    mem_free(b);
+}
+
+static struct batch *batch_new(const struct alert_spec *alerts, size_t n)
+{
+    struct batch *b = MEM_NEW(struct batch);
+    arena_init(&b->arena, ARENA_NO_LIMIT);
+    b->alerts = arena_alloc_array(&b->arena, n, sizeof *b->alerts);
+    b->n = n;
+    for (size_t i = 0; i < n; i++) {
+        b->alerts[i] = alerts[i];
+        b->alerts[i].labels = labels_copy(&b->arena, alerts[i].labels);
+        b->alerts[i].annotations = labels_copy(&b->arena, alerts[i].annotations);
+        b->alerts[i].generator_url = arena_str(&b->arena, alerts[i].generator_url);
+    }
+    return b;
+}
+
+/* ---- to the own dispatcher ---- */
+
+static void taken(struct api_ask *q)
+{
+    if (!q->ok && q->err.code != ERR_UNAVAILABLE)
+        log_warn("Alerts of rules were refused", LOG_ERR(&q->err));
+    batch_free(q->user);
+}
+
+/* As JSON would bring them: a template can cut a character in two. */
+static struct labels as_text(struct arena *a, struct labels ls)
+{
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    for (size_t i = 0; i < ls.n; i++) {
+        struct buf text = { 0 };
+        v[i] = ls.v[i];
+        if (utf8_valid(v[i].value))
+            continue;
+        utf8_append_valid(&text, v[i].value);
+        v[i].value = arena_str_take(a, &text);
+    }
+    return (struct labels){ v, ls.n };
+}
+
+/* The store gets only what the API would let in: peers and the journal could not read anything else. */
+static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
+{
+    struct batch *b = batch_new(alerts, n);
+    b->ask = (struct api_ask){ .what = API_PUT_ALERTS,
+                               .done = taken,
+                               .user = b,
+                               .arena = &b->arena,
+                               .now = clock_agreed(),
+                               .specs = b->alerts };
+    int64_t off_ms = clock_off_ms(); /* rules go by clock_wall() */
+    for (size_t i = 0; i < n; i++) {
+        struct alert_spec s = b->alerts[i];
+        if (s.labels.n == 0) {
+            log_warn("An alert of a rule has no label left after relabelling, and is dropped");
+            continue;
+        }
+        s.labels = as_text(&b->arena, s.labels);
+        s.annotations = as_text(&b->arena, s.annotations);
+        s.starts_at = wire_time_add_ms(s.starts_at, off_ms);
+        s.ends_at = wire_time_add_ms(s.ends_at, off_ms);
+        s.updated_at = b->ask.now;
+        s.source = d->process->alerts.source;
+        b->alerts[b->ask.specs_count++] = s;
+    }
+    d->process->alerts.ask(d->process->alerts.arg, &b->ask);
+}
+
+/* ---- to others ---- */
+
+static void deliver(void *arg, struct mail *m)
+{
+    struct alert_delivery *d = arg;
+    struct batch *b = container_of(m, struct batch, mail);
+    forward_io_send(d->io, b->alerts, b->n);
+    batch_free(b);
+}
+
+static void to_others(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
+{
+    struct batch *b = batch_new(alerts, n);
+    if (mailbox_post(d->inbox, &b->mail)) {
+        atomic_store(&d->full, false);
+        return;
+    }
+    batch_free(b);
+    if (!atomic_exchange(&d->full, true))
+        log_warn("Too many alerts wait for the Alertmanagers, dropping some", LOG_INT("count", n));
+}
+
+/* ---- the sink ---- */
+
+/* As they would be on the wire. */
+static struct wire_time to_ms(struct wire_time t)
+{
+    return (struct wire_time){ t.s, t.ns / 1000000 * 1000000 };
+}
+
+/* Removes the labels that --query.replica-label names, so that all replicas produce the same alert. A label of that name which the
+ * rule produced itself, in `own`, tells alerts apart and is kept. */
+static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own,
+                                         const struct str_list *names)
+{
+    if (names->n == 0)
+        return ls;
+
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(names, ls.v[i].name) || labels_has(own, ls.v[i].name))
+            v[n++] = ls.v[i];
+    return (struct labels){ v, n };
+}
+
+static void receive(void *arg, const struct alert_spec *alerts, size_t n)
+{
+    struct alert_delivery *d = arg;
+    struct arena a;
+    lock_take(&d->lock);
+    const struct config *c = config_retain(d->config);
+    const struct alertmanager_config *self = d->self;
+    lock_give(&d->lock);
+    if (!c)
+        return;
+    const struct alerting_config *alerting = &c->prometheus.alerting;
+    arena_init_recycled(&a, ARENA_NO_LIMIT);
+    struct alert_spec *told = arena_alloc_array(&a, n, sizeof *told);
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        struct alert_spec *out = &told[kept];
+        if (!forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
+                             c->global.prometheus.external, &a, &alerts[i], 1, out))
+            continue;
+        out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels,
+                                          &d->process->options->query_replica_labels);
+        out->starts_at = to_ms(out->starts_at);
+        out->ends_at = to_ms(out->ends_at);
+        kept++;
+    }
+
+    struct alert_spec *local = told;
+    size_t local_count = kept;
+    if (self) {
+        local = arena_alloc_array(&a, kept, sizeof *local);
+        local_count = forward_relabel(self->alert_relabel, self->alert_relabel_count,
+                                      (struct labels){ 0 }, &a, told, kept, local);
+    }
+    if (local_count && d->process->alerts.ask)
+        to_dispatcher(d, local, local_count);
+
+    size_t others = 0;
+    for (size_t i = 0; alerting->alertmanagers_count && i < kept; i++)
+        if (!told[i].pending)
+            told[others++] = told[i];
+    if (others)
+        to_others(d, told, others);
+    arena_deinit(&a);
+    config_release(c);
+}
+
+const struct alert_sink *alert_delivery_sink(struct alert_delivery *d)
+{
+    return &d->sink;
+}
+
+/* ---- who is told ---- */
+
+static void moved(void *arg)
+{
+    struct alert_delivery *d = arg;
+    lock_take(&d->lock);
+    arena_reset(&d->places_arena);
+    forward_io_places(d->io, &d->places_arena, &d->places);
+    lock_give(&d->lock);
+}
+
+static struct str *copy_texts(struct arena *a, const struct str *v, size_t n)
+{
+    struct str *out = arena_alloc_array(a, n, sizeof *out);
+    for (size_t i = 0; i < n; i++)
+        out[i] = arena_str(a, v[i]);
+    return out;
+}
+
+void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out)
+{
+    struct alert_delivery *d = alert_delivery;
+    lock_take(&d->lock);
+    *out = d->places;
+    out->urls = copy_texts(a, d->places.urls, d->places.urls_count);
+    out->dropped = copy_texts(a, d->places.dropped, d->places.dropped_count);
+    lock_give(&d->lock);
+}
+
+/* ---- configuration ---- */
+
+bool alert_delivery_check(const struct config *c, struct err *err)
+{
+    const struct alerting_config *alerting = &c->prometheus.alerting;
+    for (size_t i = 0; i < alerting->alertmanagers_count; i++)
+        if (!tls_check_client_config(&alerting->alertmanagers[i].http, fs_posix(), err))
+            return err_wrap(err, "alerting.alertmanagers[%zu]", i);
+    return true;
+}
+
+static bool names_this_server(const struct process *p, const struct alertmanager_config *entry)
+{
+    if (entry->relabel_count) /* These rules may replace or drop the addresses. */
+        return false;
+
+    for (size_t i = 0; i < entry->discovery.statics_count; i++) {
+        const struct str_list *targets = &entry->discovery.statics[i].targets;
+        for (size_t k = 0; k < targets->n; k++)
+            if (own_address_matches(targets->v[k], p->listen_addresses, p->hostname))
+                return true;
+    }
+    return false;
+}
+
+/* Returns the entry of alerting.alertmanagers that points at this server, or NULL.
+ *
+ * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two copies are one alert as long as their
+ * labels are equal, so the entry's own alert_relabel_configs must be applied to the direct copy as well. */
+static const struct alertmanager_config *find_self(const struct process *p,
+                                                   const struct alerting_config *alerting)
+{
+    if (!p->alerts.ask)
+        return NULL;
+
+    for (size_t i = 0; i < alerting->alertmanagers_count; i++)
+        if (names_this_server(p, &alerting->alertmanagers[i]))
+            return &alerting->alertmanagers[i];
+
+    for (size_t i = 0; i < alerting->alertmanagers_count; i++)
+        if (alerting->alertmanagers[i].alert_relabel_count)
+            log_warn("The alert_relabel_configs of this Alertmanager do not apply to locally "
+                     "routed alerts; if it is this server or "
+                     "one of its replicas, move them to alerting.alert_relabel_configs to avoid "
+                     "duplicate notifications",
+                     LOG_INT("alertmanagers_index", i),
+                     LOG_INT("line", alerting->alertmanagers[i].line));
+    return NULL;
+}
+
+static void apply(void *arg)
+{
+    struct alert_delivery *d = arg;
+    const struct config *c = config_retain(d->commit->config);
+    const struct alertmanager_config *self = find_self(d->process, &c->prometheus.alerting);
+    forward_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
+    lock_take(&d->lock);
+    const struct config *before = d->config;
+    d->config = c;
+    d->self = self;
+    lock_give(&d->lock);
+    config_release(before);
+    reload_committed(d->commit);
+}
+
+static void commit(void *arg, void *prepared, struct reload_commit *rc)
+{
+    struct alert_delivery *d = arg;
+    (void)prepared;
+    d->commit = rc;
+    loop_post(d->loop, &d->apply_call);
+}
+
+/* ---- life ---- */
+
+struct alert_delivery *alert_delivery_start(const struct process *p,
+                                            struct discovery_stats *discovery, struct err *err)
+{
+    const struct options *o = p->options;
+    struct alert_delivery *d = MEM_NEW(struct alert_delivery);
+    d->process = p;
+    d->sink =
+        (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerts.ask != NULL };
+    lock_init(&d->lock);
+    arena_init(&d->places_arena, ARENA_NO_LIMIT);
+    d->apply_call = (struct loop_call){ .run = apply, .arg = d };
+    d->loop = loop_new_timed("forward");
+    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, deliver, d);
+    d->io = forward_io_new(&(struct forward_io_options){
+        .loop = d->loop,
+        .fs = p->fs,
+        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .queue_capacity =
+            o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
+        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size
+                                                : 256, /* the flag's default */
+        .discovery_stats = discovery,
+        .registry = p->registry,
+        .is_ruler = p->is_ruler,
+        .moved = moved,
+        .arg = d,
+        .retain = config_owner_retain,
+        .release = config_owner_release });
+    reload_add(p->reload, &(struct reload_participant){
+                              .arg = d, .check = alert_delivery_check, .commit = commit });
+    if (loop_thread_start(&d->thread, "forward", d->loop, err))
+        return d;
+    alert_delivery_stop(d, 0);
+    return NULL;
+}
+
+static bool is_idle(void *io)
+{
+    return forward_io_idle(io);
+}
+
+void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
+{
+    if (!d)
+        return;
+    loop_thread_drain(&d->thread,
+                      d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle,
+                      d->io);
+    mailbox_free(d->inbox); /* which hands on what it still has */
+    forward_io_free(d->io);
+    loop_free(d->loop);
+    config_release(d->config);
+    arena_deinit(&d->places_arena);
+    lock_deinit(&d->lock);
+    mem_free(d);
+}

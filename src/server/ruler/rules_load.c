@@ -1,0 +1,153 @@
+#include "server/ruler/rules_load.h"
+
+#include "base/glob.h"
+#include "base/log.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "rules/rule_file.h"
+
+#define FILE_BYTES_MAX ((size_t)64 << 20)
+
+static void add_group(struct rules_loaded *l, struct rule_group *g)
+{
+    MEM_RESERVE(l->groups, l->capacity, l->n + 1);
+    l->groups[l->n++] = g;
+}
+
+static void say(struct rules_loaded *l, const struct rules_load_options *o, struct str file,
+                struct str error)
+{
+    struct buf b = { 0 };
+    buf_printf(&b, "%.*s: %.*s", STR_ARG(file), STR_ARG(error));
+    if (l->first.code == ERR_NONE)
+        err_set(&l->first, ERR_INVALID, "%.*s", STR_ARG(buf_view(&b)));
+    if (o->report)
+        o->report(o->report_arg, file, error);
+    else
+        log_error("loading groups failed", LOG_STR("component", STR("rule manager")),
+                  LOG_STR("err", buf_view(&b)));
+    buf_deinit(&b);
+}
+
+/* What is wrong is told here, all of it. */
+static bool load_text(struct rules_loaded *l, struct str path, struct str text, bool is_group,
+                      const struct rules_load_options *o)
+{
+    const struct prometheus_global_config *global = &l->config->global.prometheus;
+    const struct rule_file_options options = {
+        .names = str_eq(global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8,
+        .features = o->features,
+        .of_ruler = o->of_ruler,
+        .is_group = is_group
+    };
+    struct rule_file f;
+    struct err err = { 0 };
+    bool ok = rule_file_parse(&f, text, &options);
+    if (f.doc.goes_on)
+        log_warn(RULE_FILE_GOES_ON, LOG_STR("file", path));
+    for (size_t i = 0; ok && i < f.groups_count; i++) {
+        struct rule_group_spec spec =
+            rule_file_spec(&f, i, path, global->evaluation_interval_ms, &f.arena);
+        spec.features = o->features;
+        spec.seed = o->seed;
+        spec.restores = o->restores;
+        spec.of_api = is_group;
+        struct rule_group *g = rule_group_new(&spec, &err);
+        ok = g != NULL;
+        if (ok)
+            add_group(l, g);
+    }
+    if (err.code != ERR_NONE)
+        say(l, o, path, err_text(&err));
+    for (size_t i = 0; i < f.errors_count; i++)
+        say(l, o, path, f.errors[i]);
+    rule_file_deinit(&f);
+    return ok;
+}
+
+static bool load_file(struct rules_loaded *l, struct str path, const struct rules_load_options *o)
+{
+    struct buf text = { 0 };
+    struct err err = { 0 };
+    bool read = fs_read_file(o->fs, path, FILE_BYTES_MAX, &text, &err);
+    if (!read)
+        say(l, o, path, err_text(&err));
+    bool ok = read && load_text(l, path, buf_view(&text), false, o);
+    buf_deinit(&text);
+    return ok;
+}
+
+struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options,
+                                struct err *err)
+{
+    struct rules_loaded *l = MEM_NEW(struct rules_loaded);
+    struct buf files = { 0 };
+    struct map seen = { 0 };
+    bool ok = true;
+    l->config = config_retain(c);
+    for (size_t i = 0; ok && i < c->prometheus.rule_files.n; i++)
+        ok = glob_list(options->fs, c->prometheus.rule_files.v[i], &files, err);
+    size_t failed = 0;
+    struct str rest = buf_view(&files), file;
+    while (ok && str_split(&rest, '\0', &file)) {
+        if (file.n && !map_put(&seen, file, l))
+            failed += !load_file(l, file, options);
+    }
+    map_deinit(&seen);
+    buf_deinit(&files);
+    if (ok && failed == 0)
+        return l;
+    if (ok)
+        err_set(err, ERR_INVALID, "error loading rules, previous rule set restored: %s",
+                l->first.text);
+    rules_loaded_free(l);
+    return NULL;
+}
+
+/* ---- groups of the API ---- */
+
+struct rules_loaded *rules_load_again(const struct config *c, const struct rule_list *in_force)
+{
+    struct rules_loaded *l = MEM_NEW(struct rules_loaded);
+    l->config = config_retain(c);
+    for (size_t i = 0; i < in_force->n; i++)
+        if (!rule_group_of_api(in_force->v[i]))
+            add_group(l, rule_group_retain(in_force->v[i]));
+    return l;
+}
+
+struct api_load {
+    struct rules_loaded *to;
+    struct map files; /* of rule files */
+    const struct rules_load_options *options;
+};
+
+static void load_group(void *arg, const struct api_group *g)
+{
+    struct api_load *l = arg;
+    struct buf other = { 0 };
+    if (map_get(&l->files,
+                g->space)) /* a rule file has the name, and groups are told apart by it */
+        buf_printf(&other, "api:%.*s", STR_ARG(g->space));
+    (void)load_text(l->to, other.n ? buf_view(&other) : g->space, g->text, true, l->options);
+    buf_deinit(&other);
+}
+
+void rules_load_api(struct rules_loaded *l, struct api_rules *api,
+                    const struct rules_load_options *options)
+{
+    struct api_load load = { .to = l, .options = options };
+    for (size_t i = 0; i < l->n; i++)
+        map_put(&load.files, rule_group_file(l->groups[i]), l);
+    api_rules_each(api, load_group, &load);
+    map_deinit(&load.files);
+}
+
+void rules_loaded_free(struct rules_loaded *l)
+{
+    for (size_t i = 0; i < l->n; i++)
+        rule_group_release(l->groups[i]);
+    config_release(l->config);
+    mem_free(l->groups);
+    mem_free(l);
+}

@@ -1,0 +1,483 @@
+/* `tocsin sidecar`: beside a Prometheus, in the place of `thanos sidecar`. It answers StoreAPI with what Prometheus has, and ships its blocks.
+ *
+ * Two threads beside the loop: one asks Prometheus who it is every --prometheus.get_config_interval, one looks for new blocks. StoreAPI is
+ * served once the external labels are known, and the process is ready for as long as Prometheus answers and has some. */
+#include "server/thanos/role.h"
+
+#include "base/lock.h"
+#include "base/log.h"
+#include "base/url/url.h"
+#include "io/http_client/http_blocking.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/thread.h"
+#include "longterm/shipper/shipper.h"
+#include "server/query/store_server.h"
+#include "server/thanos/prometheus_api.h"
+#include "server/thanos/reloader.h"
+#include "server/thanos/role_bucket.h"
+#include "server/thanos/role_grpc.h"
+
+#define GLANCE_EVERY_MS   250
+#define SHIP_EVERY_MS     30000
+#define SERIES_CONCURRENT 20
+
+struct sidecar_options {
+    struct role_options common;
+    struct role_grpc_options grpc;
+    struct role_bucket_options bucket;
+    struct str url, client, client_file, tsdb_path, min_time, meta_file, hash_func;
+    int64_t ready_timeout_ns, config_interval_ns, config_timeout_ns;
+    bool upload_compacted, ignore_block_size, go_on, skip_corrupted;
+    int64_t upload_concurrency;
+    struct str request_log, request_log_file;
+    struct str reload_config, reload_output, reload_method, reload_process;
+    struct str_list reload_rules;
+    int64_t reload_watch_ns, reload_retry_ns;
+};
+
+#define F(kind, field, name, fallback, help, ...)                                                  \
+    ROLE_FLAG(struct sidecar_options, kind, field, name, fallback, help, __VA_ARGS__)
+static const struct flag flags[] = {
+    FLAGS_HEADING("Prometheus"),
+    F(STR, url, "prometheus.url", "http://localhost:9090",
+      "Base URL of the Prometheus server that this sidecar accompanies.", .placeholder = "URL"),
+    F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s",
+      "How often to fetch the external labels from Prometheus. The request also serves as a health "
+      "check."),
+    F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s",
+      "Deadline for fetching the external labels."),
+    F(STR, client_file, "prometheus.http-client-file", "",
+      "YAML file with the credentials, TLS and proxy settings for requests to Prometheus.",
+      .placeholder = "FILE"),
+    F(STR, client, "prometheus.http-client", "", "Inline form of --prometheus.http-client-file.",
+      .placeholder = "YAML"),
+    F(STR, tsdb_path, "tsdb.path", "./data",
+      "TSDB directory of Prometheus, from which blocks are uploaded.", .placeholder = "DIR"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z",
+      "Do not serve data from before this time. Give an RFC 3339 timestamp or an offset from now, "
+      "such as -1d.",
+      .placeholder = "TIME"),
+
+    FLAGS_HEADING("Reloading Prometheus"),
+    F(STR, reload_config, "reloader.config-file", "", "Reload Prometheus when this file changes.",
+      .placeholder = "FILE"),
+    F(STR, reload_output, "reloader.config-envsubst-file", "",
+      "Write a copy of --reloader.config-file here, with each $(NAME) replaced by that environment "
+      "variable. Prometheus should load the copy.",
+      .placeholder = "FILE"),
+    F(STRS, reload_rules, "reloader.rule-dir", NULL,
+      "Reload Prometheus when a file in this directory changes. Repeatable.", .placeholder = "DIR"),
+    F(GO_DURATION, reload_watch_ns, "reloader.watch-interval", "3m",
+      "How often to check the files in case a change notification was missed."),
+    F(GO_DURATION, reload_retry_ns, "reloader.retry-interval", "5s",
+      "How long to wait before retrying a failed reload."),
+    F(ENUM, reload_method, "reloader.method", "http",
+      "How to trigger a reload: \"http\" posts to /-/reload and \"signal\" sends SIGHUP.",
+      .choices = "http,signal"),
+    F(STR, reload_process, "reloader.process-name", "prometheus",
+      "Name of the process that receives SIGHUP with --reloader.method=signal."),
+
+    ROLE_BUCKET_FLAGS(struct sidecar_options, bucket),
+    F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
+      "Also upload blocks that Prometheus has compacted, unless they overlap blocks in the "
+      "bucket."),
+    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false",
+      "Upload even though Prometheus has local compaction enabled and may merge a block before it "
+      "is uploaded.",
+      .hidden = true),
+    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false",
+      "Continue with newer blocks when an upload fails.", .hidden = true),
+    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json",
+      "Name of the file in the TSDB directory that lists the uploaded blocks."),
+    F(ENUM, hash_func, "hash-func", "",
+      "Set to SHA256 to record a checksum of each uploaded file in meta.json.",
+      .choices = ",SHA256"),
+
+    ROLE_GRPC_FLAGS(struct sidecar_options, grpc),
+
+    ROLE_FLAGS(struct sidecar_options, common),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m",
+      "The sidecar waits for Prometheus indefinitely.", .inactive = true),
+    F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
+    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.",
+      .inactive = true),
+    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false",
+      "A corrupt block is always logged and skipped.", .hidden = true, .inactive = true),
+    F(I64, upload_concurrency, "shipper.upload-concurrency", "0",
+      "Large files are always uploaded in parallel parts.", .inactive = true),
+};
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --tsdb.path=/prometheus --objstore.config-file=bucket.yml",
+};
+
+struct sidecar_stats {
+    struct gauge up, heard;
+};
+static const struct metric_desc descs[] = {
+    METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up",
+           "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
+    METRIC(GAUGE, struct sidecar_stats, heard, "thanos_sidecar_last_heartbeat_success_time_seconds",
+           "Unix time at which Prometheus last responded to the sidecar's health check."),
+};
+
+struct sidecar {
+    const struct sidecar_options *o;
+    struct role_process process;
+    struct role_bucket bucket;
+    struct yaml_doc client_doc;
+    struct role_client client;
+    struct http_blocking *line;
+    struct prometheus_api *api;
+    struct shipper *shipper;
+    struct store_server *server;
+    bool cannot_serve;
+    struct reloader *reloader;
+    struct thread watcher, uploader, reloading;
+    struct loop_call known; /* the external labels are */
+    struct sidecar_stats stats;
+    int64_t mint_given;
+    bool mint_moves;
+    struct lock lock;     /* guards what follows. Rank: 10 */
+    struct labels labels; /* labels_dup() */
+    int64_t mint;
+    _Atomic bool stop, serving;
+    bool flags_fit, told; /* the watcher's */
+    struct err failed;    /* what was logged last */
+};
+
+/* ---- StoreAPI ---- */
+
+static wall_ms min_time(const struct sidecar *s)
+{
+    return s->mint_given + (s->mint_moves ? clock_wall_ms() : 0);
+}
+
+static struct labels copy_identity(struct sidecar *s, struct arena *a, int64_t *mint)
+{
+    lock_take(&s->lock);
+    struct labels ls = labels_copy(a, s->labels);
+    if (mint)
+        *mint = s->mint > min_time(s) ? s->mint : min_time(s);
+    lock_give(&s->lock);
+    return ls;
+}
+
+static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
+                       struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
+{
+    struct sidecar *s = arg;
+    const wall_ms mint = min_time(s);
+    struct store_part *part = ARENA_NEW(a, struct store_part);
+    (void)warnings;
+    (void)err;
+    part->external = copy_identity(s, a, NULL);
+    part->querier = prometheus_api_querier(s->api, a, q->mint > mint ? q->mint : mint, q->maxt);
+    *v = part;
+    *n = 1;
+    return true;
+}
+
+static void tell(void *arg, struct arena *a, struct store_info *out)
+{
+    struct sidecar *s = arg;
+    struct store_span *span = ARENA_NEW(a, struct store_span);
+    span->labels = copy_identity(s, a, &span->mint);
+    span->maxt = INT64_MAX;
+    *out = (struct store_info){ .component = STR("sidecar"),
+                                .spans = span,
+                                .spans_count = 1,
+                                .mint = span->mint,
+                                .maxt = span->maxt,
+                                .has_store = true,
+                                .strips_replicas = true,
+                                .has_rules = true,
+                                .has_metadata = true,
+                                .has_targets = true,
+                                .has_exemplars = true,
+                                .has_status = true };
+}
+
+static bool ask(void *arg, struct arena *a, struct str path, struct str *data,
+                struct labels *external, struct err *err)
+{
+    struct sidecar *s = arg;
+    *external = copy_identity(s, a, NULL);
+    return prometheus_api_get(s->api, a, path, data, err);
+}
+
+/* On the loop: the first labels have come. */
+static void serve(void *arg)
+{
+    struct sidecar *s = arg;
+    struct err err;
+    const struct store_source source = {
+        .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true
+    };
+    if (s->server || atomic_load(&s->stop))
+        return;
+    s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
+    if (!s->server) {
+        log_error("StoreAPI cannot be served", LOG_ERR(&err));
+        s->cannot_serve = true;
+        role_process_end(&s->process);
+        return;
+    }
+    atomic_store(&s->serving, true);
+    role_process_ready(&s->process, true);
+}
+
+/* ---- Prometheus ---- */
+
+/* Blocks that Prometheus compacts before they are shipped would be missing in the bucket. */
+static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
+{
+    struct str delay, shortest, longest,
+        own = arena_printf(a, "%.*s/%.*s", STR_ARG(s->o->tsdb_path), STR_ARG(s->o->meta_file));
+    if (!prometheus_api_flag(s->api, a, STR("storage.tsdb.delay-compact-file.path"), &delay, err) ||
+        !prometheus_api_flag(s->api, a, STR("storage.tsdb.min-block-duration"), &shortest, err) ||
+        !prometheus_api_flag(s->api, a, STR("storage.tsdb.max-block-duration"), &longest, err))
+        return false;
+    if (delay.n && !str_eq(http_path_clean(a, delay), http_path_clean(a, own)))
+        return err_set(err, ERR_INVALID,
+                       "Prometheus is told --storage.tsdb.delay-compact-file.path=%.*s, but the "
+                       "list of uploads is %.*s",
+                       STR_ARG(delay), STR_ARG(own));
+    if (!delay.n && !str_eq(shortest, longest) && !s->o->ignore_block_size)
+        return err_set(
+            err, ERR_INVALID,
+            "Prometheus may compact blocks before they are uploaded: its maximum block duration is "
+            "%.*s and its "
+            "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value",
+            STR_ARG(longest), STR_ARG(shortest));
+    if (!str_eq(shortest, STR("2h")))
+        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned "
+                 "for such blocks",
+                 LOG_STR("block-time", shortest));
+    return true;
+}
+
+static bool ask_identity(struct sidecar *s, struct arena *a, struct err *err)
+{
+    struct labels labels;
+    int64_t mint;
+    if (s->bucket.bucket && !s->flags_fit && !(s->flags_fit = check_flags(s, a, err)))
+        return false;
+    if (!prometheus_api_lowest_time(s->api, &mint, err) ||
+        !prometheus_api_external_labels(s->api, a, &labels, err))
+        return false;
+    if (labels.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "no external labels are configured in Prometheus; they have to say whose "
+                       "samples these are");
+    lock_take(&s->lock);
+    struct labels before = s->labels;
+    bool same = labels_eq(before, labels);
+    s->labels = labels_dup(labels);
+    s->mint = mint;
+    lock_give(&s->lock);
+    labels_free(before);
+    if (!same) {
+        struct buf text = { 0 };
+        labels_write_prometheus(&text, labels);
+        log_info("successfully loaded prometheus external labels",
+                 LOG_STR("external_labels", buf_view(&text)));
+        buf_deinit(&text);
+    }
+    return true;
+}
+
+static void look(struct sidecar *s)
+{
+    struct arena a;
+    struct err err = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    bool up = ask_identity(s, &a, &err);
+    arena_deinit(&a);
+    gauge_set(&s->stats.up, up);
+    if (up) {
+        gauge_set(&s->stats.heard, (double)clock_wall_ms() / 1000);
+        s->failed = (struct err){ 0 };
+        if (atomic_load(&s->serving))
+            role_process_ready(&s->process, true);
+        else if (!s->told)
+            loop_post(s->process.loop, &s->known);
+        s->told = true;
+        return;
+    }
+    role_process_ready(&s->process, false);
+    if (err.code != ERR_CANCELLED && !str_eq(err_text(&s->failed), err_text(&err))) /* once */
+        log_warn("Prometheus does not say what is needed; it is asked again", LOG_ERR(&err));
+    s->failed = err;
+}
+
+static void watch(void *arg)
+{
+    struct sidecar *s = arg;
+    do
+        look(s);
+    while (http_blocking_pause(s->line, s->o->config_interval_ns / 1000000, &s->stop));
+}
+
+/* ---- blocks ---- */
+
+static int64_t folder_changed(const struct sidecar *s)
+{
+    struct fs_stat st;
+    struct err ignored;
+    return fs_posix()->stat(fs_posix(), s->o->tsdb_path, &st, &ignored) ? st.mtime_ms : 0;
+}
+
+/* A new block does not wait for the next round: Prometheus may not keep it for long. False: the sidecar ends. */
+static bool await_blocks(struct sidecar *s, int64_t changed, int64_t most_ms)
+{
+    for (int64_t waited = 0; waited < most_ms; waited += GLANCE_EVERY_MS)
+        if (!http_blocking_pause(s->line, GLANCE_EVERY_MS, &s->stop) ||
+            folder_changed(s) != changed)
+            break;
+    return !atomic_load(&s->stop);
+}
+
+static void upload(void *arg)
+{
+    struct sidecar *s = arg;
+    bool more = false, known;
+    int64_t changed;
+    do {
+        struct arena a;
+        struct err err;
+        arena_init(&a, ARENA_NO_LIMIT);
+        struct labels labels = copy_identity(s, &a, NULL);
+        known = labels.n > 0;
+        changed = folder_changed(s);
+        if (known && !shipper_round(s->shipper, labels, clock_wall_ms(), &more, &err) &&
+            err.code != ERR_CANCELLED)
+            log_warn("shipping blocks failed; it is tried again", LOG_ERR(&err));
+        arena_deinit(&a);
+    } while (await_blocks(s, changed, more ? 0 : known ? SHIP_EVERY_MS : 1000));
+}
+
+/* ---- life ---- */
+
+static bool read_client(struct sidecar *s, struct err *err)
+{
+    const struct sidecar_options *o = s->o;
+    struct str yaml;
+    struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
+    bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file,
+                        &yaml, err) &&
+              yaml_parse(&s->client_doc, yaml, err) &&
+              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) &&
+              http_client_config_check(&b, &s->client.http, err) &&
+              http_client_config_check_build(&s->client.http, err);
+    return ok || err_wrap(err, "--prometheus.http-client");
+}
+
+static bool open_bucket(struct sidecar *s, struct err *err)
+{
+    const struct sidecar_options *o = s->o;
+    if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
+        log_info("no supported bucket was configured, uploads will be disabled");
+        return true;
+    }
+    if (!role_bucket_open(&s->bucket, &o->bucket, s->process.registry, "sidecar", 1, err))
+        return false;
+    const struct shipper_options ship = { .fs = fs_posix(),
+                                          .dir = o->tsdb_path,
+                                          .file_name = o->meta_file,
+                                          .bucket = s->bucket.bucket,
+                                          .source = STR("sidecar"),
+                                          .staged = true,
+                                          .compacted = o->upload_compacted,
+                                          .go_on = o->go_on,
+                                          .hashes = o->hash_func.n > 0,
+                                          .registry = s->process.registry };
+    s->shipper = shipper_new(&ship);
+    return true;
+}
+
+static bool start(struct sidecar *s, struct err *err)
+{
+    const struct sidecar_options *o = s->o;
+    if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) ||
+        !read_client(s, err) || !open_bucket(s, err))
+        return false;
+    const struct prometheus_api_options api = { .line = s->line,
+                                                .url = o->url,
+                                                .http = &s->client.http,
+                                                .timeout_ms = o->config_timeout_ns / 1000000,
+                                                .stop = &s->stop };
+    s->api = prometheus_api_new(s->process.arena, &api);
+    metric_registry_add(s->process.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+    const struct reloader_options reload = {
+        .fs = fs_posix(),
+        .config_file = o->reload_config,
+        .output_file = o->reload_output,
+        .rule_dirs = o->reload_rules,
+        .watch_ms = o->reload_watch_ns / 1000000,
+        .retry_ms = o->reload_retry_ns / 1000000,
+        .api = s->api,
+        .line = s->line,
+        .stop = &s->stop,
+        .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY,
+        .registry = s->process.registry,
+    };
+    s->reloader = reloader_new(s->process.arena, &reload);
+    return role_process_open(&s->process, err) &&
+           thread_start(&s->watcher, "prometheus", watch, s, err) &&
+           (!s->reloader ||
+            thread_start(&s->reloading, "reload", reloader_run, s->reloader, err)) &&
+           (!s->shipper || thread_start(&s->uploader, "ship", upload, s, err));
+}
+
+static void stop(struct sidecar *s)
+{
+    atomic_store(&s->stop, true);
+    if (s->bucket.bucket)
+        bucket_stop(s->bucket.bucket);
+    thread_join(&s->watcher);
+    thread_join(&s->uploader);
+    thread_join(&s->reloading);
+    loop_turn(s->process.loop, 0); /* `known` may have been posted */
+    store_server_stop(s->server);
+    role_process_close(&s->process);
+    shipper_free(s->shipper);
+    role_bucket_close(&s->bucket);
+    http_blocking_free(s->line);
+    labels_free(s->labels);
+    lock_deinit(&s->lock);
+    yaml_doc_deinit(&s->client_doc);
+}
+
+static int run(const struct command_line *cl)
+{
+    struct sidecar s = { .o = cl->values };
+    struct err err = { 0 };
+    s.known = (struct loop_call){ .run = serve, .arg = &s };
+    lock_init(&s.lock);
+    role_process_init(&s.process, cl);
+    s.line = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
+    bool ok = start(&s, &err);
+    if (ok)
+        role_process_wait(&s.process);
+    else
+        log_error("running command failed", LOG_ERR(&err));
+    stop(&s);
+    return ok && !s.cannot_serve ? 0 : 1;
+}
+
+const struct role sidecar_role = {
+    .name = "sidecar",
+    .help =
+        "Upload a Prometheus server's blocks and serve its data.\n\n"
+        "The sidecar runs next to Prometheus. It serves the data of that server over the "
+        "StoreAPI, copies finished blocks to a bucket, and can reload Prometheus when its files "
+        "change. It accepts the flags of \"thanos sidecar\".",
+    .flags = &command,
+    .options_bytes = sizeof(struct sidecar_options),
+    .run = run,
+};

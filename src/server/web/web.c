@@ -1,0 +1,691 @@
+/* The order is upstream's: prefix, routes, then for the API the limit of concurrent GETs. A GET slot is held from the request
+ * until its answer is handed over, not until a slow client has read it, so that clients which do not read block nobody.
+ *
+ * Where both halves claim a path: /-/healthy and /-/ready speak Alertmanager's words if the alert
+ * half runs; /api/v1 is Prometheus's if that half runs, else the notice that it is gone. */
+#include "server/web/web.h"
+
+#include "base/url/url.h"
+#include "io/http/compress.h"
+#include "io/http/router.h"
+#include "model/expfmt/write.h"
+#include "server/api/v1.h"
+#include "server/web/web_ui.h"
+
+static const double duration_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
+static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
+
+const struct metric_desc web_metrics[] = {
+    METRIC_HIST_VEC(struct web_stats, duration, "alertmanager_http_request_duration_seconds",
+                    "Time that the Alertmanager component took to handle an HTTP request.",
+                    "handler,method,code", duration_bounds),
+    METRIC_HIST_VEC(struct web_stats, size, "alertmanager_http_response_size_bytes",
+                    "Length of the response bodies of the Alertmanager component.",
+                    "handler,method", size_bounds),
+    METRIC(GAUGE, struct web_stats, in_flight, "alertmanager_http_requests_in_flight",
+           "GET requests in progress that count toward --web.get-concurrency.", "method=get"),
+    METRIC(COUNTER, struct web_stats, limit_exceeded,
+           "alertmanager_http_concurrency_limit_exceeded_total",
+           "GET requests rejected with 503 because of --web.get-concurrency.", "method=get"),
+};
+const size_t web_metrics_count = ARRAY_LEN(web_metrics);
+
+static const double prometheus_duration_bounds[] = { .1, .2, .4, 1, 3, 8, 20, 60, 120 };
+static const double prometheus_size_bounds[] = { 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9 };
+
+const struct metric_desc web_prometheus_metrics[] = {
+    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total",
+               "HTTP requests that the Prometheus component handled, by handler and status.",
+               "handler,code"),
+    METRIC_HIST_VEC(struct web_prometheus_stats, duration,
+                    "prometheus_http_request_duration_seconds",
+                    "Time that the Prometheus component took to handle an HTTP request.", "handler",
+                    prometheus_duration_bounds),
+    METRIC_HIST_VEC(struct web_prometheus_stats, size, "prometheus_http_response_size_bytes",
+                    "Length of the response bodies of the Prometheus component.", "handler",
+                    prometheus_size_bounds),
+    METRIC(GAUGE, struct web_prometheus_stats, ready, "prometheus_ready",
+           "1 while the Prometheus component can serve queries, 0 during startup and shutdown."),
+};
+const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
+
+/* ---- the end of a request ---- */
+
+static struct str method_label(struct str method)
+{
+    static const struct str known[] = { STR_INIT("get"),     STR_INIT("post"),
+                                        STR_INIT("put"),     STR_INIT("head"),
+                                        STR_INIT("delete"),  STR_INIT("options"),
+                                        STR_INIT("connect"), STR_INIT("patch"),
+                                        STR_INIT("trace"),   STR_INIT("notify") };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq_nocase(method, known[i]))
+            return known[i];
+    return STR("unknown");
+}
+
+static struct web_call *web_call_of(struct api_call *c)
+{
+    return container_of(c, struct web_call, call);
+}
+
+/* body: NULL if it is yet to be made. */
+static void measure(struct web *w, const struct web_call *c, struct str handler,
+                    const struct buf *body)
+{
+    const struct str code = arena_printf(c->call.req->arena, "%d", c->call.res->status);
+    const struct str values[3] = { handler, method_label(c->call.req->method), code };
+    histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
+    if (body && !c->is_api)
+        histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
+    if (!w->prometheus_stats.requests)
+        return;
+    counter_add_shared(
+        metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
+    histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values),
+                      stopwatch_seconds(c->watch));
+    if (body)
+        histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
+}
+
+static void measured_finish(struct api_call *call)
+{
+    struct web_call *c = web_call_of(call);
+    struct web *w = c->web;
+    if (c->is_v1 && call->route.route) /* of what was asked for, only what exists has a name here */
+        c->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
+    if (c->handler.n)
+        measure(w, c, c->handler, call->res->pull ? NULL : &call->res->body);
+    if (c->counted) {
+        int left = atomic_fetch_sub(&w->gets, 1) - 1;
+        gauge_set(&w->stats.in_flight, left);
+    }
+    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
+                                                STR("Content-Type")),
+                                STR("application/json")))
+        http_response_compress(call->req, call->res);
+    c->finish(call);
+}
+
+static void answer(struct api_call *c, int status, struct str content_type, struct str body)
+{
+    http_response_text(c->res, status, content_type, body);
+    api_finish(c);
+}
+
+static void answer_text(struct api_call *c, int status, struct str body)
+{
+    answer(c, status, STR("text/plain; charset=utf-8"), body);
+}
+
+static void lead_to(struct api_call *c, int status, struct str path)
+{
+    http_answer_moved(c->res, c->req, path, status);
+    api_finish(c);
+}
+
+/* ---- handlers ---- */
+
+/* Pulled, so that neither the alert thread nor, if it takes long, a thread that answers others writes the page. */
+static bool pull_metrics(void *arg, struct buf *out, bool *done)
+{
+    const struct web_call *c = arg;
+    expfmt_write(out, c->web->registry);
+    measure(c->web, c, STR("/metrics"), out);
+    *done = true;
+    return true;
+}
+
+static void metrics_done(struct api_ask *q)
+{
+    struct api_call *c = q->user;
+    struct expfmt_choice choice = expfmt_negotiate(http_request_header(c->req, STR("Accept")));
+    c->res->status = 200;
+    http_response_set_header(c->res, STR("Content-Type"), choice.content_type);
+    c->res->pull = pull_metrics;
+    c->res->pull_arg = web_call_of(c);
+    web_call_of(c)->handler = STR_EMPTY; /* it is measured when it has been written */
+    http_response_compress(c->req, c->res);
+    api_finish(c);
+}
+
+static void handle_metrics(struct api_call *c)
+{
+    if (c->api)
+        api_ask(c, API_COLLECT, metrics_done);
+    else
+        metrics_done(&(struct api_ask){ .user = c });
+}
+
+static void reload_done(struct api_ask *q)
+{
+    struct api_call *c = q->user;
+    if (q->ok)
+        api_answer_empty(c, 200);
+    else
+        api_answer_error(c, 500,
+                         arena_printf(c->req->arena, "failed to reload config: %.*s",
+                                      STR_ARG(err_text(&q->err))));
+}
+
+static void handle_reload(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    if (!w->lifecycle_open && !w->lifecycle_enabled) {
+        answer_text(c, 403, STR("Lifecycle API is not enabled."));
+        return;
+    }
+    c->api = w->control;
+    api_ask(c, API_RELOAD, reload_done);
+}
+
+static void handle_quit(struct api_call *c)
+{
+    struct web *w = web_call_of(c)->web;
+    if (!w->lifecycle_enabled) {
+        answer_text(c, 403, STR("Lifecycle API is not enabled."));
+        return;
+    }
+    answer_text(c, 200, STR("Requesting termination... Goodbye!"));
+    w->quit(w->arg);
+}
+
+static void refuse_get(struct api_call *c)
+{
+    answer_text(c, 405, STR("Only POST or PUT requests allowed"));
+}
+
+static bool asks_for_head(const struct api_call *c)
+{
+    return str_eq(c->req->method, STR("HEAD"));
+}
+
+static void handle_healthy(struct api_call *c)
+{
+    if (asks_for_head(c))
+        api_answer_empty(c, 200);
+    else
+        answer_text(c, 200,
+                    web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
+}
+
+static void handle_ready(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    struct buf why = { 0 };
+    if (asks_for_head(c))
+        api_answer_empty(c, w->ready(w->arg, &why) ? 200 : 503);
+    else if (!w->ready(w->arg, &why))
+        answer_text(c, 503,
+                    why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
+    else
+        answer_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
+    buf_deinit(&why);
+}
+
+/* Without the application: where the facts are. */
+static void answer_plain_front(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    answer(c, 200, STR("text/html; charset=utf-8"),
+           arena_printf(c->req->arena,
+                        "<!doctype html>\n<html lang=\"en\"><head><meta "
+                        "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
+                        "<h1>tocsin %.*s</h1>\n<p>This program was built without its pages (that "
+                        "needs npm and esbuild).</p>\n<ul>\n"
+                        "%s%s<li><a href=\"metrics\">own metrics</a></li>\n</ul>\n</body></html>\n",
+                        STR_ARG(w->version),
+                        w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
+                                 "href=\"api/v2/silences\">silences</a>, "
+                                 "<a href=\"api/v2/status\">status</a></li>\n"
+                               : "",
+                        w->v1 ? "<li><a href=\"api/v1/status/tsdb\">store</a></li>\n" : ""));
+}
+
+static void handle_page(struct api_call *c)
+{
+    if (pages_answer_document(c->req, c->res))
+        api_finish(c);
+    else
+        answer_plain_front(c);
+}
+
+static void handle_asset(struct api_call *c)
+{
+    pages_answer_asset(c->req, c->res, str_from(http_route_param(&c->route, STR("path")), 1));
+    api_finish(c);
+}
+
+/* Pages that were renamed, with their parameters; Location is relative, so that any prefix holds. */
+static void handle_old_page(struct api_call *c)
+{
+    struct str page = http_route_param(&c->route, STR("page"));
+    const struct http_request *req = c->req;
+    http_answer_redirect(c->res, req,
+                         arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
+                                      STR_ARG(page.n ? page : STR("query")),
+                                      req->query.n ? "?" : "", STR_ARG(req->query)),
+                         302);
+    api_finish(c);
+}
+
+/* Alertmanager's newer pages are paths below /ui/; ours have the same names in the fragment. */
+static void handle_ui_page(struct api_call *c)
+{
+    struct str page = http_route_param(&c->route, STR("path"));
+    struct buf to = { 0 };
+    page = str_from(page, page.n && page.p[0] == '/');
+    buf_c(&to, "../");
+    for (size_t i = 0; i < page.n; i++)
+        buf_c(&to, page.p[i] == '/' ? "../" : "");
+    buf_c(&to, "#/");
+    for (size_t i = 0; i < page.n && page.p[i] > ' ' && page.p[i] <= '~'; i++)
+        buf_byte(&to, page.p[i]);
+    if (c->req->query.n)
+        buf_printf(&to, "?%.*s", STR_ARG(c->req->query));
+    http_answer_redirect(c->res, c->req, arena_str_take(c->req->arena, &to), 302);
+    api_finish(c);
+}
+
+static void handle_version(struct api_call *c)
+{
+    struct buf body = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &body);
+    api_v1_write_build(&w, c->v1);
+    buf_byte(&body, '\n');
+    answer(c, 200, STR("text/plain; charset=utf-8"), buf_view(&body)); /* Go takes it for that */
+    buf_deinit(&body);
+}
+
+static void handle_federate(struct api_call *c)
+{
+    c->api = web_call_of(c)->web->control;
+    api_v1_federate(c);
+}
+
+static void handle_flags(struct api_call *c)
+{
+    c->api = web_call_of(c)->web->control;
+    api_get_flags(c);
+}
+
+static void handle_nothing(struct api_call *c)
+{
+    http_answer_not_found(c->res);
+    api_finish(c);
+}
+
+static void handle_v1_gone(struct api_call *c)
+{
+    answer(c, 410, STR("application/json"),
+           STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
+               "version 0.16.0 and "
+               "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
+               "API\"}\n"));
+}
+
+/* ---- routes ---- */
+
+enum {
+    PROMETHEUS = 1,   /* only with that half */
+    ALERTS_ALONE = 2, /* only without it */
+    LIFECYCLE = 4,    /* only with it or with --web.enable-lifecycle */
+    EARLY = 8,        /* while the store is being opened, too */
+};
+static const struct api_route routes[] = {
+    { { "GET,HEAD", "/" }, handle_page, EARLY },
+    { { "GET,HEAD", "/query" }, handle_page, EARLY },
+    { { "GET,HEAD", "/alerts" }, handle_page, EARLY },
+    { { "GET,HEAD", "/rules" }, handle_page, EARLY },
+    { { "GET,HEAD", "/targets" }, handle_page, EARLY },
+    { { "GET,HEAD", "/service-discovery" }, handle_page, EARLY },
+    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, EARLY },
+    { { "GET,HEAD", "/status" }, handle_page, EARLY },
+    { { "GET,HEAD", "/tsdb-status" }, handle_page, EARLY },
+    { { "GET,HEAD", "/config" }, handle_page, EARLY },
+    { { "GET,HEAD", "/flags" }, handle_page, EARLY },
+    { { "GET,HEAD", "/assets/*path" }, handle_asset, EARLY },
+    { { "GET", "/ui/*path" }, handle_ui_page, 0 },
+    { { "GET", "/graph" }, handle_old_page, 0 },
+    { { "GET", "/classic/:page" }, handle_old_page, PROMETHEUS },
+    { { "GET", "/new/:page" }, handle_old_page, PROMETHEUS },
+    { { "GET", "/api/v2/tocsin/session" },
+      api_get_session,
+      0 }, /* where /api/v2 itself is not there */
+    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, 0 },
+    { { "GET", "/favicon.ico" }, handle_nothing, 0 },
+    { { "GET", "/metrics" }, handle_metrics, EARLY },
+    { { "GET", "/version" }, handle_version, PROMETHEUS },
+    { { "GET", "/federate" }, handle_federate, PROMETHEUS },
+    { { "POST", "/-/reload" }, handle_reload, 0 },
+    { { "PUT", "/-/reload" }, handle_reload, LIFECYCLE },
+    { { "POST,PUT", "/-/quit" }, handle_quit, LIFECYCLE },
+    { { "GET", "/-/reload" }, refuse_get, PROMETHEUS },
+    { { "GET", "/-/quit" }, refuse_get, PROMETHEUS },
+    { { "GET,HEAD", "/-/healthy" }, handle_healthy, EARLY },
+    { { "GET,HEAD", "/-/ready" }, handle_ready, EARLY },
+    { { "GET,POST", "/debug/*path" }, handle_nothing, 0 },
+    { { "GET", "/api/v1/status" }, handle_v1_gone, ALERTS_ALONE },
+    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ALERTS_ALONE },
+    { { "GET,POST", "/api/v1/alerts" }, handle_v1_gone, ALERTS_ALONE },
+    { { "GET,POST", "/api/v1/silences" }, handle_v1_gone, ALERTS_ALONE },
+    { { "GET,DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ALERTS_ALONE },
+};
+
+static bool is_there(const struct web *w, bool early, unsigned flags)
+{
+    if (early)
+        return (flags & EARLY) != 0;
+    if ((flags & PROMETHEUS) && !w->v1)
+        return false;
+    if ((flags & ALERTS_ALONE) && w->v1)
+        return false;
+    return !(flags & LIFECYCLE) || w->v1 || w->lifecycle_enabled;
+}
+
+/* False: there is no such route, and the call is not answered. `early`: only those that do not need the halves. */
+static bool handle_found(struct web_call *c, struct str path, bool early,
+                         enum http_route_result *found)
+{
+    struct api_route there[ARRAY_LEN(routes)];
+    struct http_routes table = HTTP_ROUTES(there);
+    struct api_call *call = &c->call;
+    table.count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++)
+        if (is_there(c->web, early, routes[i].flags))
+            there[table.count++] = routes[i];
+    struct buf decoded = { 0 }; /* beside the APIs an escaped slash is a slash */
+    struct err ignored = { 0 };
+    if (http_path_unescape(&decoded, path, &ignored))
+        path = arena_str(call->req->arena, buf_view(&decoded));
+    buf_deinit(&decoded);
+    *found = http_route(table, call->req->method, path, call->req->arena, &call->route);
+    if (*found != HTTP_ROUTE_FOUND)
+        return false;
+    c->handler = str_c(call->route.route->pattern);
+    api_call_route(call)->handle(call);
+    return true;
+}
+
+/* ---- the APIs' doors ---- */
+
+static struct str v2_handler_label(struct str path)
+{
+    static const char *const known[] = { "/api/v2/alerts", "/api/v2/alerts/groups",
+                                         "/api/v2/receivers", "/api/v2/silences",
+                                         "/api/v2/status" };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq(path, str_c(known[i])))
+            return str_c(known[i]);
+    return str_starts(path, STR("/api/v2/silence/")) ? STR("/api/v2/silence/{silenceID}")
+                                                     : STR_EMPTY;
+}
+
+static bool take_get_slot(struct web_call *c)
+{
+    struct web *w = c->web;
+    int now = atomic_fetch_add(&w->gets, 1) + 1;
+    if (now > w->get_limit) {
+        atomic_fetch_sub(&w->gets, 1);
+        counter_add_shared(&w->stats.limit_exceeded, 1);
+        struct str text = arena_printf(
+            c->call.req->arena, "Limit of concurrent GET requests reached (%d), try again later.\n",
+            w->get_limit);
+        api_answer_error(&c->call, 503, text);
+        return false;
+    }
+    gauge_set(&w->stats.in_flight, now);
+    c->counted = true;
+    return true;
+}
+
+static void handle_v2(struct web_call *c, struct str path)
+{
+    c->is_api = true;
+    c->handler = v2_handler_label(path);
+    if (!str_eq(c->call.req->method, STR("GET")) || take_get_slot(c))
+        api_v2_handle(&c->call, str_from(path, strlen("/api/v2")));
+}
+
+static void handle_v1(struct web_call *c, struct str path)
+{
+    c->is_api = c->is_v1 = true;
+    c->call.api = c->web->control; /* also without the alert half */
+    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+}
+
+static void handle_ruler(struct web_call *c, struct str path)
+{
+    const struct str root = STR("/config/v1");
+    c->is_api = true;
+    c->call.api = c->web->control;
+    api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
+}
+
+/* ---- which path is meant ---- */
+
+/* The path of a target, which may be a whole URL, as a proxy is told. False: it has none. */
+static bool path_of_target(const struct http_request *req, struct str *path)
+{
+    struct http_url url;
+    struct err ignored;
+    struct buf escaped = { 0 };
+    *path = req->path;
+    if (str_starts(*path, STR("/")))
+        return true;
+    if (!http_url_parse_request(req->arena, *path, &url, &ignored) || url.scheme.n == 0 ||
+        url.opaque.n)
+        return false;
+    http_url_escaped_path(&escaped, &url);
+    *path = url.path.n ? arena_str_take(req->arena, &escaped) : STR("/");
+    buf_deinit(&escaped);
+    return true;
+}
+
+/* Go's ServeMux leads a path with empty, . or .. elements to the one that is meant. */
+static struct str cleaned(struct arena *a, struct str path)
+{
+    struct str clean = http_path_clean(a, path);
+    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(a, "%.*s/", STR_ARG(clean))
+                                                    : clean;
+}
+
+/* "/" beside a prefix is a route like any other: upstream has it for GET alone. */
+static void lead_to_prefix(struct web_call *c)
+{
+    static const struct api_route front[] = { { { "GET", "/" }, NULL, 0 } };
+    struct api_call *call = &c->call;
+    enum http_route_result found =
+        http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
+    if (found == HTTP_ROUTE_FOUND) {
+        lead_to(call, 302, c->web->prefix);
+        return;
+    }
+    http_answer_unrouted(call->res, call->req, found, &call->route, STR_EMPTY);
+    api_finish(call);
+}
+
+/* Below the prefix; *path is then what the routes see. False: answered here. */
+static bool strip_prefix(struct web_call *c, struct str *path)
+{
+    struct str prefix = c->web->prefix;
+    if (prefix.n == 0)
+        return true;
+    if (str_starts(*path, prefix) && path->n > prefix.n && path->p[prefix.n] == '/') {
+        *path = str_from(*path, prefix.n);
+        return true;
+    }
+    struct arena *a = c->call.req->arena;
+    if (str_eq(*path, STR("/")))
+        lead_to_prefix(c);
+    else if (str_eq(*path, prefix) && str_eq(c->call.req->method, STR("GET")))
+        lead_to(&c->call, 301, arena_printf(a, "%.*s/", STR_ARG(prefix)));
+    else
+        handle_nothing(&c->call);
+    return false;
+}
+
+/* The path below the prefix, plain. False: answered here. */
+static bool find_path(struct web_call *c, struct str *path)
+{
+    const struct http_request *req = c->call.req;
+    struct err err = { 0 };
+    struct str raw;
+    if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, path, &err)) {
+        if (str_eq(req->method, STR("OPTIONS")) && str_eq(req->path, STR("*")))
+            api_answer_empty(&c->call, 200);
+        else
+            answer_text(&c->call, 400, STR("400 Bad Request"));
+        return false;
+    }
+    struct str clean = cleaned(req->arena, raw);
+    if (!str_eq(clean, raw)) {
+        lead_to(&c->call, 307, clean);
+        return false;
+    }
+    return strip_prefix(c, path);
+}
+
+/* A page of another site must not silence in the name of who looks at it. Browsers say where a request comes from. */
+static bool comes_from_another_site(const struct web_call *c)
+{
+    const struct http_request *req = c->call.req;
+    return c->call.user.n && !str_eq(req->method, STR("GET")) &&
+           !str_eq(req->method, STR("HEAD")) &&
+           str_eq(http_request_header(req, STR("Sec-Fetch-Site")), STR("cross-site"));
+}
+
+static void handle_open(struct web_call *c)
+{
+    struct web *w = c->web;
+    struct str path;
+    c->call.api = w->api;
+    c->call.v1 = w->v1;
+    if (!find_path(c, &path))
+        return;
+    struct {
+        struct str path;
+        void (*handle)(struct web_call *c, struct str path);
+        bool runs;
+    } apis[] = {
+        { STR("/api/v1"), handle_v1, w->v1 != NULL },
+        { STR("/api/v2"), handle_v2, w->api != NULL },
+        { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
+        { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules }
+    }; /* Mimir's own prefix, which mimirtool asks for */
+    for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
+        if (!apis[i].runs || !str_starts(path, apis[i].path))
+            continue;
+        if (path.n == apis[i].path.n) {
+            lead_to(
+                &c->call, 307,
+                arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
+            return;
+        }
+        if (path.p[apis[i].path.n] == '/') {
+            c->call.base = arena_printf(c->call.req->arena, "%.*s%.*s", STR_ARG(w->prefix),
+                                        STR_ARG(apis[i].path));
+            apis[i].handle(c, path);
+            return;
+        }
+    }
+    enum http_route_result found;
+    if (!handle_found(c, path, false, &found)) {
+        http_answer_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
+        api_finish(&c->call);
+    }
+}
+
+/* ---- while the store is being opened ---- */
+
+/* What web->waiting is when nobody waits any more. */
+static struct web_call is_open, is_closed;
+
+static void refuse(struct web_call *c)
+{
+    answer_text(&c->call, 503, STR("Service Unavailable"));
+}
+
+static void enter(struct web_call *c);
+
+static void wait_for_start(struct web_call *c)
+{
+    struct web_call *others = atomic_load(&c->web->waiting);
+    do {
+        if (others == &is_open || others == &is_closed) {
+            enter(c);
+            return;
+        }
+        c->next = others;
+    } while (!atomic_compare_exchange_weak(&c->web->waiting, &others, c));
+}
+
+static void handle_early(struct web_call *c)
+{
+    enum http_route_result ignored;
+    struct str path;
+    if (!find_path(c, &path))
+        return;
+    if (str_starts(path, STR("/api/v1/"))) {
+        c->is_api = c->is_v1 = true;
+        c->call.v1 = c->web->early_v1;
+        api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+    } else if (str_eq(path, STR("/federate"))) {
+        refuse(c);
+    } else if (!handle_found(c, path, true, &ignored)) {
+        wait_for_start(c);
+    }
+}
+
+static void enter(struct web_call *c)
+{
+    const struct web_call *waiting = atomic_load(&c->web->waiting);
+    if (waiting == &is_open)
+        handle_open(c);
+    else if (waiting == &is_closed)
+        refuse(c);
+    else
+        handle_early(c);
+}
+
+static void end_waiting(struct web *w, struct web_call *state)
+{
+    struct web_call *c = atomic_exchange(&w->waiting, state);
+    while (c && c != &is_open && c != &is_closed) {
+        struct web_call *next = c->next;
+        enter(c);
+        c = next;
+    }
+}
+
+struct str web_prefix(struct arena *a, struct str flag)
+{
+    struct str bare = str_trim_set(flag, STR("/"));
+    return bare.n ? arena_printf(a, "/%.*s", STR_ARG(bare)) : STR_EMPTY;
+}
+
+void web_open(struct web *w)
+{
+    gauge_set(&w->prometheus_stats.ready, 1);
+    end_waiting(w, &is_open);
+}
+
+void web_close(struct web *w)
+{
+    end_waiting(w, &is_closed);
+}
+
+void web_handle(struct web *w, struct web_call *c)
+{
+    c->web = w;
+    c->watch = stopwatch_start();
+    c->finish = c->call.finish;
+    c->call.finish = measured_finish;
+    http_request_params(c->call.req, &c->call.params);
+    c->call.user = http_login_user(&w->login, c->call.req);
+    if (comes_from_another_site(c))
+        answer_text(&c->call, 403, STR("This request comes from a page of another site."));
+    else
+        enter(c);
+}

@@ -1,0 +1,238 @@
+/* One lock guards the snapshot: guard, TLS context, and the file as it was read. Rank: leaf.
+ *
+ * The file is looked at for each request: a new size or time has it read at once. Times can lie (cp -p, restored backups,
+ * mounted secrets), so its text is compared once a second, too. */
+#include "server/web/web_access.h"
+
+#include "base/crypto/hash.h"
+#include "base/fs.h"
+#include "base/lock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "io/http/web_config.h"
+#include "io/http_server/basic_auth.h"
+#include "io/net/tls.h"
+#include "io/net/web_tls.h"
+#include "io/os/clock_io.h"
+#include "server/web/web.h"
+
+#include <stdatomic.h>
+
+#define FILE_BYTES_MAX (1024 * 1024)
+#define READ_EVERY_MS  1000
+
+struct web_access {
+    struct fs *fs;
+    struct buf path;
+    struct lock lock;
+    struct fs_stat seen;
+    mono_ms read_at;
+    uint8_t digest[SHA256_BYTES]; /* of the text that guard and tls were made of */
+    struct http_guard *guard;
+    struct tls_server *tls;
+    atomic_bool guarded; /* requests need a password or a certificate */
+    bool tls_enabled;    /* fixed at start: listeners do not change their kind */
+    bool warned_http2;
+    bool
+        broken; /* what was read last was bad: read again each time, as files that go back to what they were count */
+    struct err said; /* the error that the log has */
+};
+
+static struct http_guard *make_guard(struct arena *arena, const struct web_config *c)
+{
+    struct http_guard_user *users = arena_alloc_array(arena, c->users.n, sizeof *users);
+    for (size_t i = 0; i < c->users.n; i++)
+        users[i] = (struct http_guard_user){ c->users.v[i].key, c->users.v[i].value };
+    struct http_header *headers = arena_alloc_array(arena, c->http.headers.n, sizeof *headers);
+    for (size_t i = 0; i < c->http.headers.n; i++)
+        headers[i] = (struct http_header){ c->http.headers.v[i].key, c->http.headers.v[i].value };
+    return http_guard_new(&(struct http_guard_spec){ .users = users,
+                                                     .users_count = c->users.n,
+                                                     .headers = headers,
+                                                     .headers_count = c->http.headers.n,
+                                                     .rate_interval_ns = c->rate_limit.interval_ns,
+                                                     .rate_burst = (uint64_t)c->rate_limit.burst });
+}
+
+/* On success *guard and *tls are new. */
+static bool load(struct web_access *a, struct str text, struct http_guard **guard,
+                 struct tls_server **tls, struct err *err)
+{
+    struct arena arena;
+    struct web_config c = { 0 };
+    struct notices notices;
+    struct str path = buf_view(&a->path);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    notices_init(&notices);
+    *guard = NULL;
+    *tls = NULL;
+    bool ok = web_config_parse(&arena, text, fs_dir_of(path), &notices, &c, err);
+    bool certificates = c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
+                        c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    if (ok && certificates && a->guard && !a->tls_enabled)
+        ok = err_set(err, ERR_INVALID,
+                     "client certificates are required, but the port was opened without TLS: that "
+                     "takes a restart");
+    if (ok && c.tls_enabled)
+        ok = (*tls = web_tls_load(a->fs, &c.tls, err)) != NULL;
+    if (ok) {
+        *guard = make_guard(&arena, &c);
+        atomic_store(&a->guarded, c.users.n > 0 || certificates);
+    }
+    for (size_t i = 0; ok && !a->warned_http2 && i < notices.n; i++)
+        log_warn("web configuration", LOG_STR("file", path), LOG_INT("line", notices.v[i].line),
+                 LOG_STR("notice", notices.v[i].text));
+    a->warned_http2 = true;
+    notices_deinit(&notices);
+    arena_deinit(&arena);
+    return ok;
+}
+
+/* Reads the file. *same: its text is that of the present snapshot. */
+static bool read_text(struct web_access *a, struct buf *text, bool *same, struct err *err)
+{
+    uint8_t digest[SHA256_BYTES];
+    a->read_at = clock_mono();
+    if (!a->fs->stat(a->fs, buf_view(&a->path), &a->seen, err) ||
+        !fs_read_file(a->fs, buf_view(&a->path), FILE_BYTES_MAX, text, err))
+        return false;
+    hash_sha256(buf_view(text), digest);
+    *same = memcmp(digest, a->digest, sizeof digest) == 0;
+    memcpy(a->digest, digest, sizeof digest);
+    return true;
+}
+
+static bool seems_unchanged(struct web_access *a)
+{
+    struct fs_stat st;
+    struct err err;
+    return a->fs->stat(a->fs, buf_view(&a->path), &st, &err) && st.mtime_ms == a->seen.mtime_ms &&
+           st.size_bytes == a->seen.size_bytes && clock_mono().ms - a->read_at.ms < READ_EVERY_MS;
+}
+
+/* Called with the lock held. */
+static void refresh(struct web_access *a)
+{
+    struct err err = { 0 };
+    struct buf text = { 0 };
+    struct http_guard *guard;
+    struct tls_server *tls;
+    bool same = false, other_files = a->tls && tls_server_changed(a->tls);
+    if (!a->broken && !other_files && seems_unchanged(a))
+        return;
+    bool ok = read_text(a, &text, &same, &err);
+    if (ok && same && !a->broken && !other_files) {
+        buf_deinit(&text);
+        return;
+    }
+    ok = ok && load(a, buf_view(&text), &guard, &tls, &err);
+    buf_deinit(&text);
+    if (ok) {
+        http_guard_release(a->guard);
+        a->guard = guard;
+        a->broken = false;
+        if (tls && a->tls_enabled) {
+            tls_server_release(a->tls);
+            a->tls = tls;
+        } else if (tls) {
+            tls_server_release(tls);
+        }
+        return;
+    }
+    if (a->broken && str_eq(err_text(&err), err_text(&a->said)))
+        return;
+    log_error("The web configuration cannot be read; every request is refused until it can",
+              LOG_ERR(&err));
+    a->broken = true;
+    atomic_store(&a->guarded, true);
+    a->said = err;
+    http_guard_release(a->guard);
+    a->guard = http_guard_new(&(struct http_guard_spec){ .broken = err_text(&err) });
+}
+
+static struct http_guard *hook_guard(void *arg)
+{
+    struct web_access *a = arg;
+    lock_take(&a->lock);
+    refresh(a);
+    struct http_guard *g = http_guard_retain(a->guard);
+    lock_give(&a->lock);
+    return g;
+}
+
+static struct tls_server *hook_tls(void *arg)
+{
+    struct web_access *a = arg;
+    lock_take(&a->lock);
+    refresh(a);
+    struct tls_server *s = tls_server_retain(a->tls);
+    lock_give(&a->lock);
+    return s;
+}
+
+struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err)
+{
+    struct web_access *a = MEM_NEW(struct web_access);
+    a->fs = fs;
+    lock_init(&a->lock);
+    buf_str(&a->path, path);
+    if (path.n == 0)
+        return a;
+    struct buf text = { 0 };
+    bool same,
+        ok = read_text(a, &text, &same, err) && load(a, buf_view(&text), &a->guard, &a->tls, err);
+    buf_deinit(&text);
+    if (ok) {
+        a->tls_enabled = a->tls != NULL;
+        return a;
+    }
+    web_access_close(a);
+    return NULL;
+}
+
+void web_access_close(struct web_access *a)
+{
+    if (!a)
+        return;
+    http_guard_release(a->guard);
+    tls_server_release(a->tls);
+    buf_deinit(&a->path);
+    lock_deinit(&a->lock);
+    mem_free(a);
+}
+
+bool web_access_tls(const struct web_access *a)
+{
+    return a->tls_enabled;
+}
+
+bool web_access_guarded(const struct web_access *a)
+{
+    return atomic_load(&a->guarded);
+}
+
+struct http_guard_hooks web_access_hooks(struct web_access *a)
+{
+    if (a->path.n == 0)
+        return (struct http_guard_hooks){ 0 };
+    return (struct http_guard_hooks){ .arg = a,
+                                      .guard = hook_guard,
+                                      .tls = a->tls_enabled ? hook_tls : NULL };
+}
+
+static void finish(struct api_call *c)
+{
+    http_exchange_finish(c->carrier);
+}
+
+void web_access_serve(void *web, struct http_exchange *x)
+{
+    struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
+    c->call = (struct api_call){ .req = &x->request,
+                                 .res = &x->response,
+                                 .carrier = x,
+                                 .finish = finish,
+                                 .now = clock_wall(),
+                                 .agreed = clock_agreed() };
+    web_handle(web, c);
+}

@@ -1,0 +1,342 @@
+/* XOR chunks, in the format that Prometheus reads and writes. The encoding is that of Pelkonen et al., "Gorilla: A Fast,
+ * Scalable, In-Memory Time Series Database" (VLDB 2015), with Prometheus's bit widths for millisecond timestamps.
+ *
+ * X1  Timestamps: t0 as varint, then t1-t0 as uvarint, then deltas of deltas in classes of 0, 14, 17, 20, 64 bits.
+ * X2  A value equal to the one before is one bit; else the XOR's meaningful bits, in the window in force if they fit it.
+ * X3  A fresh writer has no window; a reader starts with the window of 64 bits, so both read each other's chunks, also
+ *     those that were reopened.
+ * X4  Times ascend as long as every delta is in [1, DELTA_CALM] and the first is within TIME_CALM: then nothing wraps. Deltas
+ *     change seldom, so the decoder looks at them where they do.
+ * X5  The reader never loads past the bytes it was given: it works on a copy with so many zeros behind it that no sample has
+ *     to ask where the end is. What ran into them is an error afterwards.
+ *
+ * The decoder's position is a plain bit index: loads do not wait for the shifts of the sample before, so the processor
+ * overlaps samples. */
+#include "tsdb/block/chunkenc/xor.h"
+
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "tsdb/block/bytes.h"
+#include "tsdb/block/chunkenc/bits_int.h"
+
+_Static_assert(sizeof(struct xor_state) == 32, "lives in every series record");
+
+/* ---- writing ---- */
+
+/* The byte that is being filled stays in a register: no field waits for the store of the one before. */
+struct sink {
+    uint8_t *p;       /* that byte; the eight from there on are written */
+    uint64_t pending; /* its bits, at the top */
+    unsigned used;    /* how many */
+};
+
+/* Behind the last bit of s, which is in `partial` unless that is full. */
+static inline struct sink sink_at(uint8_t *p, const struct xor_state *s, uint8_t partial)
+{
+    const unsigned used = s->bits & 7;
+    return (struct sink){ p, (uint64_t)(partial & (0xff00u >> used)) << 56, used };
+}
+
+/* n is 1 to 56, and v has no more bits. */
+static inline void put56(struct sink *k, uint64_t v, unsigned n)
+{
+    const unsigned used = k->used + n;
+    k->pending |= v << (64 - used);
+    put_be64(k->p, k->pending);
+    k->p += used >> 3;
+    k->pending <<= used & ~7u;
+    k->used = used & 7;
+}
+
+/* A prefix of at most 24 bits, and a field of 1 to 64. */
+static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v,
+                             unsigned n)
+{
+    if (prefix_bits + n <= 56) {
+        put56(k, prefix << n | v, prefix_bits + n);
+    } else {
+        put56(k, prefix << (n - 32) | v >> 32, prefix_bits + n - 32);
+        put56(k, v & UINT32_MAX, 32);
+    }
+}
+
+static inline void put_dod(struct sink *k, int64_t dod)
+{
+    if (dod == 0)
+        put56(k, 0, 1);
+    else if (bits_fit(dod, 14))
+        put_field(k, 2, 2, (uint64_t)dod & 0x3fff, 14);
+    else if (bits_fit(dod, 17))
+        put_field(k, 6, 3, (uint64_t)dod & 0x1ffff, 17);
+    else if (bits_fit(dod, 20))
+        put_field(k, 14, 4, (uint64_t)dod & 0xfffff, 20);
+    else
+        put_field(k, 15, 4, (uint64_t)dod, 64);
+}
+
+static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
+{
+    uint64_t x = v ^ s->v;
+    if (x == 0) {
+        put56(k, 0, 1);
+        return;
+    }
+    unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
+    if (lead >= s->lead && trail >= s->trail) { /* never without a window */
+        put_field(k, 2, 2, x >> s->trail, 64u - s->lead - s->trail);
+        return;
+    }
+    if (lead > 31)
+        lead = 31;
+    unsigned n = 64 - lead - trail;
+    s->lead = (uint8_t)lead;
+    s->trail = (uint8_t)trail;
+    put_field(k, 3u << 11 | lead << 6 | (n & 63), 13, x >> trail, n);
+}
+
+/* Leaves s->bits to the caller. The first two samples begin at whole bytes. Inlined, so that state and sink are registers. */
+static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s,
+                                                                      struct sink *k, int64_t t,
+                                                                      uint64_t v)
+{
+    if (UNLIKELY(s->n == 0)) {
+        k->p += put_uvarint(k->p, zigzag(t));
+        put_field(k, 0, 0, v, 64);
+    } else {
+        ASSERT(t >= s->t);
+        uint64_t delta = (uint64_t)t - (uint64_t)s->t;
+        if (UNLIKELY(s->n == 1))
+            k->p += put_uvarint(k->p, delta);
+        else
+            put_dod(k, (int64_t)(delta - s->delta));
+        put_value(s, k, v);
+        s->delta = delta;
+    }
+    s->t = t;
+    s->v = v;
+    s->n++;
+}
+
+static const struct xor_state fresh = { .bits = 16, .lead = XOR_NO_WINDOW };
+
+void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step)
+{
+    ASSERT(s->n < XOR_SAMPLES_MAX);
+    if (s->n == 0)
+        *s = fresh;
+    struct sink k = sink_at(step->bytes, s, partial);
+    step->at = s->bits >> 3;
+    put_sample(s, &k, t, v);
+    const uint32_t bits = (uint32_t)(k.p - step->bytes) * 8 + k.used;
+    s->bits = step->at * 8 + bits;
+    step->n = (bits + 7) >> 3;
+}
+
+/* `values` are 8 bytes each, and moved as bits. */
+static void put_samples(struct xor_chunk *c, const int64_t *t, const void *values, size_t n)
+{
+    struct xor_state s = c->state.n ? c->state : fresh;
+    ASSERT(n <= (size_t)XOR_SAMPLES_MAX - s.n);
+    const size_t at = s.bits >> 3, room = at + n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES;
+    if (room > c->capacity) {
+        c->capacity = mem_grow(c->capacity, room);
+        c->bytes = mem_realloc(c->bytes, c->capacity);
+    }
+    struct sink k = sink_at(c->bytes + at, &s, s.bits & 7 ? c->bytes[at] : 0);
+    for (size_t i = 0; i < n; i++) {
+        uint64_t v;
+        memcpy(&v, (const char *)values + i * sizeof v, sizeof v);
+        put_sample(&s, &k, t[i], v);
+    }
+    s.bits = (uint32_t)(k.p - c->bytes) * 8 + k.used;
+    c->state = s;
+    put_be16(c->bytes, s.n);
+}
+
+void xor_chunk_put(struct xor_chunk *c, int64_t t, uint64_t v)
+{
+    put_samples(c, &t, &v, 1);
+}
+
+void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, size_t n)
+{
+    put_samples(c, t, v, n);
+}
+
+/* ---- reading ---- */
+
+#define RUN_SAMPLES 256
+#define RUN_BYTES   (1 + RUN_SAMPLES * XOR_SAMPLE_BYTES_MAX)
+#define RUN_PADDING                                                                                \
+    (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 +                                                      \
+     9) /* a sample that was begun, those of two zeros, a load */
+
+#define DELTA_CALM UINT64_C(0x3fffffffffff)                              /* ms: some 2,000 years */
+#define TIME_CALM  (INT64_MAX - (int64_t)(XOR_SAMPLES_MAX * DELTA_CALM)) /* either side of zero */
+_Static_assert(XOR_SAMPLES_MAX *DELTA_CALM < INT64_MAX / 2, "a chunk of such deltas does not wrap");
+
+struct decoder {
+    int64_t t;
+    uint64_t delta, v;
+    uint64_t
+        delta_bits; /* all deltas - 1, or-ed: above DELTA_CALM if one is not positive, or is vast */
+    unsigned lead, shift; /* window: leading zeros, trailing zeros */
+};
+
+static inline uint64_t load(const uint8_t *p, size_t pos)
+{
+    return get_be64(p + (pos >> 3)) << (pos & 7); /* 57 good bits at the top */
+}
+static inline uint64_t load64(const uint8_t *p, size_t pos)
+{
+    unsigned off = (unsigned)(pos & 7);
+    const uint8_t *q = p + (pos >> 3);
+    return off ? get_be64(q) << off | (uint64_t)(q[8] >> (8 - off)) : get_be64(q);
+}
+
+/* The dod field at the top of w; *used counts its bits. */
+static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t w, unsigned *used)
+{
+    if (!(w >> 62 & 1)) {
+        *used = 16;
+        return (uint64_t)bits_signed(w >> 48 & 0x3fff, 14);
+    }
+    if (!(w >> 61 & 1)) {
+        *used = 20;
+        return (uint64_t)bits_signed(w >> 44 & 0x1ffff, 17);
+    }
+    if (!(w >> 60 & 1)) {
+        *used = 24;
+        return (uint64_t)bits_signed(w >> 40 & 0xfffff, 20);
+    }
+    *used = 68;
+    return load64(p, pos + 4);
+}
+
+/* The value field that is `used` bits into w, which was loaded from bit pos. Returns the bits from pos to the field's end; 0:
+ * a window that makes no sense. */
+static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t pos, uint64_t w,
+                                  unsigned used)
+{
+    uint64_t c = w << used;
+    if (!(c >> 63))
+        return used + 1;
+    if (c >> 62 & 1) {
+        unsigned lead = (unsigned)(c >> 57 & 31), n = (unsigned)(c >> 51 & 63);
+        n = n ? n : 64;
+        if (UNLIKELY(lead + n > 64))
+            return 0;
+        s->lead = lead;
+        s->shift = 64 - lead - n;
+        used += 13;
+    } else {
+        used += 2;
+    }
+    unsigned n = 64 - s->lead - s->shift;
+    uint64_t x = used + n <= 57 ? (w << used) >> (64 - n) : load64(p, pos + used) >> (64 - n);
+    s->v ^= x << s->shift;
+    return used + n;
+}
+
+/* As decode_run(), while samples come in step and their windows are narrow. Whether a slow counter has moved is what no processor can
+ * guess: so there is no branch on it. What kind the next sample is, is taken from this one's load, so that it need not wait for its own. */
+#define NARROW_BITS                                                                                \
+    29 /* with the 14 before them and those 14 of the next sample they fit a load, and any window has room for them */
+static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t *pos, size_t i,
+                                    size_t n, int64_t *t, double *v)
+{
+    uint64_t width = 64 - s->lead - s->shift, field = ~(UINT64_MAX << width), head = load(p, *pos);
+    for (; i < n; i++) {
+        const uint64_t w = load(p, *pos);
+        uint64_t moves = (uint64_t)((int64_t)(head << 1) >> 63), used = 2 + ((1 + width) & moves);
+        if (UNLIKELY(head >= UINT64_C(3) << 61)) {
+            const uint64_t lead = head >> 56 & 31;
+            width = head >> 50 & 63;
+            if (head >> 63 || width - 1 >= NARROW_BITS)
+                break;
+            s->lead = (unsigned)lead;
+            s->shift = (unsigned)(64 - lead - width);
+            field = ~(UINT64_MAX << width);
+            used = 14 + width;
+        }
+        *pos += used;
+        head = w << used | w >> (-used & 63); /* the sample's field ends up at the bottom */
+        s->v ^= (head & field & moves) << s->shift;
+        memcpy(&v[i], &s->v, sizeof *v);
+        t[i] = s->t = (int64_t)((uint64_t)s->t + s->delta);
+    }
+    return i;
+}
+
+/* Samples i to n - 1, from bit pos on. Returns the bit behind them; 0: a window that makes no sense. */
+static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint8_t *p, size_t pos,
+                                                   size_t i, size_t n, int64_t *t, double *v)
+{
+    struct decoder s = *d;
+    for (; i < n; i++) {
+        if (64 - s.lead - s.shift <= NARROW_BITS &&
+            (i = decode_in_step(&s, p, &pos, i, n, t, v)) == n)
+            break;
+        uint64_t w = load(p, pos);
+        unsigned used = 1;
+        if (UNLIKELY(i == 1)) { /* its time has been read */
+            used = 0;
+        } else if (w >> 63) {
+            s.delta += read_dod(p, pos, w, &used);
+            s.delta_bits |= s.delta - 1;
+            if (UNLIKELY(used == 68)) {
+                pos += 68;
+                used = 0;
+                w = load(p, pos);
+            }
+        }
+        used = read_value(&s, p, pos, w, used);
+        if (UNLIKELY(used == 0))
+            return 0;
+        pos += used;
+        t[i] = s.t = (int64_t)((uint64_t)s.t + s.delta);
+        memcpy(&v[i], &s.v, sizeof v[i]);
+    }
+    *d = s;
+    return pos;
+}
+
+static bool short_chunk(struct err *err)
+{
+    return err_set(err, ERR_CORRUPT, "chunk ends inside a sample");
+}
+
+bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *ascends,
+                struct err *err)
+{
+    *ascends = false;
+    if (size < 2)
+        return short_chunk(err);
+    const size_t n = get_be16(p);
+    if (n == 0)
+        return true;
+    struct cursor c = cursor_of(p + 2, size - 2);
+    struct decoder d = { .t = take_varint(&c) };
+    d.v = take_be64(&c);
+    d.delta = n > 1 ? take_uvarint(&c) : 1;
+    if (c.bad)
+        return short_chunk(err);
+    d.delta_bits = d.delta - 1;
+    t[0] = d.t;
+    memcpy(&v[0], &d.v, sizeof v[0]);
+    for (size_t i = 1, pos = (size_t)(c.p - p) * 8; i < n; i += RUN_SAMPLES) {
+        uint8_t run[RUN_BYTES + RUN_PADDING];
+        const size_t at = pos >> 3, bytes = size - at < RUN_BYTES ? size - at : RUN_BYTES;
+        memcpy(run, p + at, bytes);
+        memset(run + bytes, 0, RUN_PADDING);
+        const size_t end =
+            decode_run(&d, run, pos & 7, i, n - i < RUN_SAMPLES ? n : i + RUN_SAMPLES, t, v);
+        if (end > bytes * 8)
+            return short_chunk(err);
+        if (end == 0)
+            return err_set(err, ERR_CORRUPT, "chunk has a value of no width");
+        pos = at * 8 + end;
+    }
+    *ascends = d.delta_bits <= DELTA_CALM && t[0] <= TIME_CALM && t[0] >= -TIME_CALM;
+    return true;
+}

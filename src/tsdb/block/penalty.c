@@ -1,0 +1,125 @@
+/* Penalty deduplication as a chain of stages in an array.
+ *
+ * Stage i has two inputs: its own lane i, and stage i - 1 on its left. Every stage holds its
+ * current output sample. To advance the last stage, penalty_next() walks along the chain. It steps
+ * left while the current sample there is no longer eligible, and steps right after choosing a new
+ * sample. Nothing is copied, and the stack use does not depend on the number of lanes. */
+#include "tsdb/block/penalty.h"
+
+#include <math.h>
+
+#define FIRST_PENALTY_MS 5000
+
+static inline int64_t time_of(const struct penalty_lane *lane)
+{
+    return *(const int64_t *)(const void *)((const char *)lane->times +
+                                            lane->at * lane->stride_bytes);
+}
+
+/* Raises each lane from `first` to `last` whose next counter value is below `floor`. */
+static void raise_counters(struct penalty_lane *first, struct penalty_lane *last, double floor)
+{
+    for (struct penalty_lane *lane = first; lane <= last; lane++) {
+        const double value =
+            lane->at < lane->count ? lane->counter[lane->at] + lane->offset : (double)NAN;
+        if (value < floor)
+            lane->offset += floor - value;
+    }
+}
+
+/* Sets the current sample of a stage to the earlier of the samples of its inputs. */
+static inline void choose(struct penalty_lane *lanes, struct penalty_lane *own)
+{
+    struct penalty_stage *s = &own->stage;
+    const struct penalty_stage *left = own > lanes && own[-1].stage.source ? &own[-1].stage : NULL;
+
+    if (own->at < own->count && (!left || time_of(own) < left->t)) {
+        s->source = own;
+        s->t = time_of(own);
+    } else if (left) {
+        s->source = left->source;
+        s->t = left->t;
+    } else {
+        s->source = NULL;
+        return;
+    }
+
+    if (own->counter && s->previous_input == (s->source == own ? PENALTY_LEFT : PENALTY_OWN))
+        raise_counters(lanes, own, s->previous_value);
+}
+
+/* Returns the time up to which the input that did not supply the current sample is skipped. */
+static inline int64_t penalty_end(const struct penalty_stage *s)
+{
+    int64_t penalty_ms = FIRST_PENALTY_MS, end;
+    if (s->previous_input != PENALTY_NEITHER &&
+        (__builtin_sub_overflow(s->t, s->previous_t, &penalty_ms) ||
+         __builtin_mul_overflow(penalty_ms, 2, &penalty_ms)))
+        return INT64_MAX;
+    return __builtin_add_overflow(s->t, penalty_ms, &end) ? INT64_MAX : end;
+}
+
+/* Consumes the current sample of a stage, and applies the penalty to its other input. */
+static inline void consume(struct penalty_lane *own)
+{
+    struct penalty_stage *s = &own->stage;
+    const int64_t end = penalty_end(s);
+    if (own->counter)
+        s->previous_value = s->source->counter[s->source->at] + s->source->offset;
+    s->previous_t = s->t;
+
+    if (s->source == own) {
+        s->previous_input = PENALTY_OWN;
+        s->left_skip_t = end;
+        own->at++;
+    } else {
+        s->previous_input = PENALTY_LEFT;
+        s->left_skip_t = s->t;
+        while (own->at < own->count && time_of(own) <= end)
+            own->at++;
+    }
+}
+
+const struct penalty_lane *penalty_first(struct penalty_lane *lanes, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        choose(lanes, &lanes[i]);
+    return lanes[count - 1].stage.source;
+}
+
+const struct penalty_lane *penalty_next(struct penalty_lane *lanes, size_t count)
+{
+    struct penalty_lane *const last = &lanes[count - 1], *lane = last;
+    consume(lane);
+    for (;;) {
+        if (lane > lanes && lane[-1].stage.source && lane[-1].stage.t <= lane->stage.left_skip_t) {
+            consume(--lane);
+            continue;
+        }
+
+        choose(lanes, lane);
+        if (lane == last)
+            return lane->stage.source;
+        lane++;
+    }
+}
+
+void penalty_merge(const struct raw_samples *a, const struct raw_samples *b, struct arena *arena,
+                   struct raw_samples *out)
+{
+    ASSERT(out != a && out != b);
+    _Static_assert(offsetof(struct raw_sample, t) == 0, "a sample begins with its timestamp");
+    struct penalty_lane lanes[] = {
+        { .times = a->v, .stride_bytes = sizeof *a->v, .count = a->n },
+        { .times = b->v, .stride_bytes = sizeof *b->v, .count = b->n }
+    };
+
+    out->n = 0;
+    const struct penalty_lane *lane = penalty_first(lanes, 2), *previous = lane;
+    for (; lane; previous = lane, lane = penalty_next(lanes, 2)) {
+        struct raw_sample sample = (lane == lanes ? a : b)->v[lane->at];
+        if (lane != previous)
+            raw_forget_hint(&sample, arena);
+        raw_samples_push(out, &sample);
+    }
+}

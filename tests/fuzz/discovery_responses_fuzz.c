@@ -1,0 +1,158 @@
+/* What mechanisms of discovery are answered: the first byte chooses the mechanism, the rest are answers, apart by 0xFF, that are
+ * given to whatever is asked, streams in pieces. Whatever comes, targets come out or do not, and everything is given back. */
+#include "base/log.h"
+#include "base/yaml/doc.h"
+#include "discovery/mechanism.h"
+#include "discovery/providers/registry.h"
+#include "lib/memfs.h"
+
+#include <stdlib.h>
+
+#define ROUNDS_MAX 40
+
+static const struct {
+    const struct discovery_kind *kind;
+    const char *config;
+} mechanisms[] = {
+    { &kubernetes_kind, "{role: pod, api_server: 'http://k', attach_metadata: {node: true, "
+                        "namespace: true, deployment: true, cronjob: true}}" },
+    { &kubernetes_kind, "{role: endpoints, api_server: 'http://k'}" },
+    { &kubernetes_kind, "{role: endpointslice, api_server: 'http://k'}" },
+    { &kubernetes_kind, "{role: node, api_server: 'http://k'}" },
+    { &kubernetes_kind, "{role: ingress, api_server: 'http://k'}" },
+    { &kubernetes_kind, "{role: service, api_server: 'http://k'}" },
+    { &consul_kind, "{datacenter: d}" },
+    { &consul_kind, "{}" },
+    { &http_kind, "{url: 'http://h'}" },
+    { &dns_kind, "{names: [a.b, c.]}" },
+    { &docker_kind, "{host: 'http://d', match_first_network: false}" },
+    { &dockerswarm_kind, "{host: 'http://d', role: tasks}" },
+    { &dockerswarm_kind, "{host: 'http://d', role: services}" },
+    { &dockerswarm_kind, "{host: 'http://d', role: nodes}" },
+    { &ec2_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &eureka_kind, "{server: 'http://e'}" },
+    { &kuma_kind, "{server: 'http://k', client_id: c}" },
+    { &marathon_kind, "{servers: ['http://m']}" },
+    { &nomad_kind, "{}" },
+    { &puppetdb_kind, "{url: 'http://p', query: q, include_parameters: true}" },
+    { &ecs_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &rds_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &elasticache_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &msk_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &lightsail_kind, "{region: r, access_key: a, secret_key: b}" },
+    { &azure_kind, "{subscription_id: s, tenant_id: t, client_id: c, client_secret: x}" },
+    { &gce_kind, "{project: p, zone: z}" },
+    { &openstack_kind,
+      "{identity_endpoint: 'http://o', userid: u, password: p, role: instance, region: R}" },
+    { &openstack_kind,
+      "{identity_endpoint: 'http://o', userid: u, password: p, role: loadbalancer, region: R}" },
+    { &scaleway_kind, "{role: instance, project_id: p, secret_key: s, access_key: a}" },
+    { &scaleway_kind, "{role: baremetal, project_id: p, secret_key: s, access_key: a}" },
+    { &digitalocean_kind, "{}" },
+    { &hetzner_kind, "{role: hcloud}" },
+    { &hetzner_kind, "{role: robot}" },
+    { &linode_kind, "{}" },
+    { &vultr_kind, "{}" },
+    { &ionos_kind, "{datacenter_id: d}" },
+    { &ovhcloud_kind,
+      "{application_key: k, application_secret: s, consumer_key: c, service: vps}" },
+    { &outscale_kind, "{access_key: k, secret_key: s}" },
+    { &stackit_kind, "{project: p}" },
+    { &triton_kind, "{account: a, dns_suffix: d, endpoint: e}" },
+    { &uyuni_kind, "{server: 'http://u', username: n, password: p}" },
+};
+
+static struct str next_answer(struct str *rest)
+{
+    struct str answer = STR_EMPTY;
+    if (rest->n == 0 || !str_split(rest, '\xff', &answer))
+        return STR_EMPTY;
+    return answer;
+}
+
+static void answer(struct mechanism *m, struct ask *a, struct str bytes)
+{
+    static const struct http_header headers[] = { { STR_INIT("Content-Type"),
+                                                    STR_INIT("application/json") },
+                                                  { STR_INIT("X-Consul-Index"), STR_INIT("7") } };
+    a->answer =
+        (struct answer){ .arrived = true, .status = 200, .headers = headers, .headers_count = 2 };
+    if (a->streamed) {
+        a->answer.arrived = m->type->piece(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
+                            m->type->piece(m, a, str_from(bytes, bytes.n / 2));
+    } else {
+        if (a->kind == ASK_UDP || a->kind == ASK_TCP)
+            buf_append(&a->answer.body, a->body.p, 2); /* the question's number */
+        buf_str(&a->answer.body, bytes);
+    }
+    m->type->answer(m, a);
+}
+
+static void land(struct mechanism *m)
+{
+    for (struct ask *a; (a = m->dropped) != NULL;) {
+        m->dropped = a->next;
+        ask_free(a);
+    }
+}
+
+static void play(struct mechanism *m, struct str data)
+{
+    m->type->start(m);
+    for (int round = 0; round < ROUNDS_MAX && data.n; round++) {
+        land(m);
+        struct ask *a = m->asks;
+        if (a) {
+            m->asks = a->next;
+            answer(m, a, next_answer(&data));
+        } else if (m->wake.ms != MONO_NEVER.ms) {
+            m->now = m->wake;
+            m->wake = MONO_NEVER;
+            m->type->wake(m);
+        }
+    }
+    mechanism_stop(m);
+    land(m);
+}
+
+/* What does not depend on the input, made once. */
+static struct mechanism_world world;
+static const struct kind_config *configs[ARRAY_LEN(mechanisms)];
+
+static void prepare(void)
+{
+    static struct arena arena;
+    static struct yaml_doc docs[ARRAY_LEN(mechanisms)];
+    struct memfs *files = memfs_new();
+    struct binding b = { .arena = &arena };
+    struct err err = { 0 };
+    log_configure(LOG_ERROR + 1, LOG_LOGFMT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    memfs_put(files, STR("/etc/resolv.conf"), STR("nameserver 1.2.3.4\nsearch x\n"));
+    world = (struct mechanism_world){ .fs = memfs_fs(files),
+                                      .stats = discovery_stats_new(NULL),
+                                      .seed = 1 };
+    for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
+        const struct bind_type *type = &mechanisms[i].kind->bind;
+        struct kind_config *config = arena_alloc(&arena, type->size);
+        if (!yaml_parse(&docs[i], str_c(mechanisms[i].config), &err) ||
+            !bind_document(&b, type, docs[i].root, config, &err))
+            abort();
+        configs[i] = config;
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *p, size_t n);
+int LLVMFuzzerTestOneInput(const uint8_t *p, size_t n)
+{
+    if (n == 0)
+        return 0;
+    if (!world.stats)
+        prepare();
+    size_t i = p[0] % ARRAY_LEN(mechanisms);
+    struct mechanism *m = mechanism_new(mechanisms[i].kind, configs[i], &world, STR("job"));
+    m->now = (mono_ms){ 1000 };
+    play(m, str_of((const char *)p + 1, n - 1));
+    mechanism_free(m);
+    return 0;
+}

@@ -1,0 +1,43 @@
+/* What a querier answers to a ruler, or is asked, over HTTP and gRPC, and the ruler's own files: rules with their strategies, its Alertmanagers and queriers. */
+#include "rules/rule_file.h"
+#include "server/thanos/query_message.h"
+#include "server/thanos/query_response.h"
+#include "server/thanos/ruler_config.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
+
+static void read_peers(struct arena *a, struct str text, bool alertmanagers)
+{
+    struct yaml_doc doc = { 0 };
+    struct ruler_config c = { 0 };
+    struct buf out = { 0 };
+    struct err err;
+    if ((alertmanagers ? ruler_alertmanagers_read : ruler_queriers_read)(a, &doc, text,
+                                                                         &c.alertmanagers, &err))
+        ruler_config_write(&c, &out);
+    buf_deinit(&out);
+    yaml_doc_deinit(&doc);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+    const struct str text = str_of((const char *)data, n);
+    const struct rule_file_options options = { .of_ruler = true };
+    struct rule_elements found;
+    struct query_found by_grpc = { 0 };
+    struct query_request request;
+    struct str_list warnings;
+    struct rule_file f;
+    struct arena a;
+    struct err err;
+    arena_init(&a, ARENA_NO_LIMIT);
+    (void)!query_answer_read(&a, text, &found, &warnings, &err);
+    (void)!query_found_read(&a, text, &by_grpc, &err);
+    (void)!query_request_read(&a, n & 1, text, &request, &err);
+    read_peers(&a, text, true);
+    read_peers(&a, text, false);
+    (void)!rule_file_parse(&f, text, &options);
+    rule_file_deinit(&f);
+    arena_deinit(&a);
+    return 0;
+}

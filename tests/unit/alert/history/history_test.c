@@ -1,0 +1,709 @@
+#include "alert/history/history.h"
+
+#include "base/mem.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+static void say(struct history *h, enum history_kind kind, int64_t at)
+{
+    const struct label l = { STR("alertname"), STR("DiskFull") };
+    history_add(h, &(struct history_event){ .kind = kind,
+                                            .at = at,
+                                            .labels = { &l, 1 },
+                                            .receiver = STR("pager/webhook[0]"),
+                                            .text = STR("500"),
+                                            .count = 3,
+                                            .seconds = 0.25 });
+}
+
+static void events_come_newest_first_and_whole(void **state)
+{
+    struct history *h = history_new(0);
+    struct arena a;
+    struct history_event e;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 10000; i++) /* several blocks */
+        say(h, i % 2 ? HISTORY_SENT : HISTORY_FIRING, i);
+    struct history_view *v = history_view(h);
+    say(h, HISTORY_RESOLVED, 10000); /* after the view: not in it */
+    for (int i = 9999; i >= 0; i--) {
+        assert_true(history_view_next(v, &a, &e));
+        assert_int_equal(e.at, i);
+    }
+    assert_true(str_eq(labels_get(e.labels, STR("alertname")), STR("DiskFull")));
+    assert_true(str_eq(e.receiver, STR("pager/webhook[0]")));
+    assert_int_equal(e.count, 3);
+    assert_true(e.seconds == 0.25);
+    assert_false(history_view_next(v, &a, &e));
+    history_free(h);
+    history_view_free(v);
+    arena_deinit(&a);
+}
+
+static void memory_is_bounded_and_the_oldest_go(void **state)
+{
+    struct history *h = history_new(256 << 10);
+    struct arena a;
+    struct history_event e;
+    size_t left = 0;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 100000; i++)
+        say(h, HISTORY_SENT, i);
+    struct history_view *v = history_view(h);
+    while (history_view_next(v, &a, &e))
+        left++;
+    assert_in_range(left, 2000, 12000);
+    assert_int_equal(e.at, 100000 - (int64_t)left);
+    history_view_free(v);
+    history_free(h);
+    arena_deinit(&a);
+}
+
+static void what_is_too_old_is_forgotten(void **state)
+{
+    struct history *h = history_new(0);
+    struct arena a;
+    struct history_event e;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 10000; i++)
+        say(h, HISTORY_SENT, i);
+    history_forget(h, 9000);
+    struct history_view *v = history_view(h);
+    size_t left = 0;
+    while (history_view_next(v, &a, &e))
+        left++;
+    assert_in_range(left, 1000, 4000); /* whole blocks go */
+    history_view_free(v);
+    history_forget(h, 10000);
+    v = history_view(h);
+    assert_false(history_view_next(v, &a, &e));
+    history_view_free(v);
+    say(h, HISTORY_SENT, 10001);
+    history_free(h);
+    arena_deinit(&a);
+}
+
+static void a_restart_remembers_and_a_torn_end_costs_only_itself(void **state)
+{
+    struct history *h = history_new(0), *again = history_new(0);
+    struct arena a;
+    struct history_event e;
+    struct buf file = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    say(h, HISTORY_FIRING, 1);
+    say(h, HISTORY_SENT, 2);
+    history_take(h, &file);
+    size_t whole = file.n;
+    say(h, HISTORY_SENT, 3);
+    history_take(h, &file);
+    assert_true(file.n > whole);
+    assert_int_equal(history_restore(again, str_of(file.p, file.n - 1)), whole);
+    struct history_view *v = history_view(again);
+    assert_true(history_view_next(v, &a, &e));
+    assert_int_equal(e.at, 2);
+    assert_true(history_view_next(v, &a, &e));
+    assert_false(history_view_next(v, &a, &e));
+    history_view_free(v);
+    history_free(h);
+    history_free(again);
+    buf_deinit(&file);
+    arena_deinit(&a);
+}
+
+static void an_alert_that_goes_on_firing_is_said_once(void **state)
+{
+    struct history *h = history_new(0);
+    struct arena a;
+    struct history_event e;
+    size_t n = 0;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 6; i++)
+        history_add_alert(
+            h, 7,
+            &(struct history_event){ .kind = i == 3 ? HISTORY_RESOLVED : HISTORY_FIRING, .at = i });
+    struct history_view *v = history_view(h);
+    for (; history_view_next(v, &a, &e); n++)
+        assert_int_equal(e.at, n == 0 ? 4 : n == 1 ? 3 : 0);
+    assert_int_equal(n, 3);
+    history_view_free(v);
+    history_free(h);
+    arena_deinit(&a);
+}
+
+static void changes_and_due_groups_push_nothing_out(void **state)
+{
+    struct history *h = history_new(2 << 20);
+    struct arena a;
+    struct history_event e;
+    size_t kept[HISTORY_KINDS] = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 100000; i++)
+        say(h, i % 10 == 0 ? HISTORY_SENT : i % 50 == 9 ? HISTORY_DUE : HISTORY_CHANGED, i);
+    struct history_view *v = history_view(h);
+    while (history_view_next(v, &a, &e))
+        kept[e.kind]++;
+    assert_int_equal(kept[HISTORY_SENT], 10000);
+    assert_int_equal(kept[HISTORY_DUE], 2000);
+    assert_in_range(kept[HISTORY_CHANGED], 1000, 3000);
+    history_view_free(v);
+    history_free(h);
+    arena_deinit(&a);
+}
+
+static void what_other_replicas_say_is_added_with_their_name(void **state)
+{
+    struct history *h = history_new(0);
+    struct arena a;
+    struct history_event e = {
+        .kind = HISTORY_REFUSED, .at = 5, .text = STR("500"), .node = STR("node-b")
+    };
+    struct buf news = { 0 }, file = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    history_write(&news, &e);
+    e.at = 99; /* a clock that is ahead */
+    history_write(&news, &e);
+    e.kind = HISTORY_FIRING; /* each sees that for itself */
+    history_write(&news, &e);
+    e = (struct history_event){ .kind = HISTORY_SENT, .at = 7 }; /* by nobody */
+    history_write(&news, &e);
+    history_hear(h, 50, buf_view(&news));
+    history_hear(h, 50, STR("\5nonsense"));
+    struct history_view *v = history_view(h);
+    assert_true(history_view_next(v, &a, &e));
+    assert_int_equal(e.at, 50);
+    assert_true(history_view_next(v, &a, &e));
+    assert_int_equal(e.at, 5);
+    assert_true(str_eq(e.node, STR("node-b")) && str_eq(e.text, STR("500")));
+    assert_false(history_view_next(v, &a, &e));
+    history_take(h, &file);
+    assert_true(file.n > 0); /* a restart remembers them, too */
+    history_view_free(v);
+    history_free(h);
+    buf_deinit(&news);
+    buf_deinit(&file);
+    arena_deinit(&a);
+}
+
+static void one_that_was_away_hears_what_it_missed_in_its_place(void **state)
+{
+    struct history *here = history_new(0), *there = history_new(0);
+    const struct str names[] = { STR("there"), STR("nobody") };
+    struct history_event e = { .kind = HISTORY_SENT, .node = STR("there") };
+    struct arena a;
+    struct buf news = { 0 }, file = { 0 };
+    wall_ms since[2];
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 1; i <= 9; i++) {
+        e.at = i * 100000;
+        history_add(there, &e);
+        buf_reset(&news);
+        history_write(&news, &e);
+        if (i < 4) /* then it is away */
+            history_hear(here, 10000000, buf_view(&news));
+    }
+    e = (struct history_event){ .kind = HISTORY_SENT, .at = 750000, .node = STR("here") };
+    history_add(here, &e);
+    history_known(here, names, 2, since);
+    assert_int_equal(since[0], 300000);
+    assert_int_equal(since[1], 0);
+    buf_reset(&news);
+    history_tell(there, STR("there"), INT64_MIN, &news); /* a peer may name any time */
+    assert_true(news.n > 0);
+    buf_reset(&news);
+    history_tell(there, STR("there"), since[0], &news);
+    struct history_view *before = history_view(here);
+    history_hear(here, 10000000, buf_view(&news));
+    history_hear(here, 10000000, buf_view(&news)); /* it was asked twice */
+    history_take(here, &file);
+    struct history *again = history_new(0); /* the file has them as they came */
+    history_restore(again, buf_view(&file));
+    struct history_view *views[] = { history_view(here), history_view(again) };
+    for (size_t k = 0; k < ARRAY_LEN(views); k++) {
+        wall_ms last = 1000000;
+        size_t n = 0;
+        for (; history_view_next(views[k], &a, &e); n++) {
+            assert_true(e.at < last);
+            last = e.at;
+        }
+        assert_int_equal(n, 10);
+        history_view_free(views[k]);
+    }
+    assert_true(history_view_next(before, &a, &e)); /* a view stays what it was */
+    assert_int_equal(e.at, 750000);
+    assert_true(history_view_next(before, &a, &e));
+    assert_int_equal(e.at, 300000);
+    history_view_free(before);
+    history_free(here);
+    history_free(there);
+    history_free(again);
+    buf_deinit(&news);
+    buf_deinit(&file);
+    arena_deinit(&a);
+}
+
+static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(void **state)
+{
+    static const struct {
+        uint64_t count, cut;
+        enum history_part third, other;
+    } cases[] = {
+        { 3, 0, HISTORY_PART_FIRING, HISTORY_PART_NONE },
+        { 4, 0, HISTORY_PART_FIRING, HISTORY_PART_UNKNOWN },
+        { 4, 2, HISTORY_PART_CUT, HISTORY_PART_NONE },
+    };
+    struct history *h = history_new(0);
+    struct buf list = { 0 }, file = { 0 };
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (fingerprint fp = 1; fp <= 3; fp++)
+        history_list_add(&list, fp, fp == 2);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&file)) {
+        struct history_event e = { .kind = HISTORY_SENT,
+                                   .at = 5,
+                                   .count = cases[i].count,
+                                   .cut = cases[i].cut,
+                                   .list = buf_view(&list) };
+        history_write(&file, &e);
+        assert_int_equal(history_restore(h, buf_view(&file)), file.n);
+        struct history_view *v = history_view(h);
+        assert_true(history_view_next(v, &a, &e));
+        assert_int_equal(history_part_of(&e, 2), HISTORY_PART_RESOLVED);
+        assert_int_equal(history_part_of(&e, 3), cases[i].third);
+        assert_int_equal(history_part_of(&e, 9), cases[i].other);
+        e.list.n--; /* a part of an item is none */
+        assert_int_equal(history_list_count(&e), 2);
+        history_view_free(v);
+    }
+    history_write(&file, &(struct history_event){
+                             .kind = HISTORY_SENT, .count = 1, .cut = 2, .list = buf_view(&list) });
+    assert_int_equal(history_restore(h, buf_view(&file)), 0);
+    history_free(h);
+    buf_deinit(&list);
+    buf_deinit(&file);
+    arena_deinit(&a);
+}
+
+/* ---- Bounds and order, exactly ---- */
+
+enum { BLOCK_BYTES = 128 << 10, LATE_MS = 30000 };
+
+struct world {
+    struct history *h;
+    struct history_view *view; /* of the last look */
+    struct arena arena;
+    struct buf bytes;
+};
+
+static void begin(struct world *w, size_t bytes_max)
+{
+    *w = (struct world){ .h = history_new(bytes_max) };
+    arena_init(&w->arena, ARENA_NO_LIMIT);
+}
+
+static void end(struct world *w)
+{
+    history_view_free(w->view);
+    history_free(w->h);
+    arena_deinit(&w->arena);
+    buf_deinit(&w->bytes);
+}
+
+static struct history_event newest(struct world *w)
+{
+    struct history_event e;
+    history_view_free(w->view);
+    w->view = history_view(w->h);
+    assert_true(history_view_next(w->view, &w->arena, &e));
+    return e;
+}
+
+/* The `count` of each event, oldest first. */
+static const char *order(struct world *w)
+{
+    struct history_view *v = history_view(w->h);
+    struct history_event e;
+    const char *text = "";
+    while (history_view_next(v, &w->arena, &e))
+        text = arena_printf(&w->arena, "%d%s%c", (int)e.count, text, 0).p;
+    history_view_free(v);
+    return text;
+}
+
+/* One that takes so much of a block, for times below 64 and at least 16 KiB. */
+static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
+{
+    history_add(w->h,
+                &(struct history_event){ .kind = kind,
+                                         .at = n,
+                                         .count = (uint64_t)n,
+                                         .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
+}
+
+static void write_one(struct world *w, enum history_kind kind, wall_ms at, int n, const char *node)
+{
+    history_write(&w->bytes,
+                  &(struct history_event){
+                      .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
+}
+
+static void an_event_is_these_bytes_and_any_less_is_none(void **state)
+{
+    (void)state;
+    static const char whole[] = "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02"
+                                "\x09\0\0\0\0\0\0\x01\x02\x01";
+    struct world w;
+    struct buf list = { 0 };
+    begin(&w, 0);
+    history_list_add(&list, 0x102, true);
+    history_write(&w.bytes, &(struct history_event){ HISTORY_SENT,
+                                                     7,
+                                                     { &(struct label){ STR("k"), STR("v") }, 1 },
+                                                     STR("g"),
+                                                     STR("r"),
+                                                     STR("t"),
+                                                     STR("n"),
+                                                     3,
+                                                     0.25,
+                                                     1,
+                                                     2,
+                                                     buf_view(&list) });
+    assert_int_equal(w.bytes.n, sizeof whole - 1);
+    assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
+    for (size_t n = 1; n < w.bytes.n;
+         n++) { /* older versions ended behind the labels, or the node */
+        w.bytes.p[0] = (char)n;
+        assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)),
+                         n == 16 || n == 18 || n == 30 ? n + 1 : 0);
+    }
+    const struct history_event e = newest(&w);
+    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 &&
+                e.cut == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
+    w.bytes.p[20] = 3; /* all are cut */
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
+    const struct history_event cut = newest(&w);
+    assert_int_equal(history_part_of(&cut, 0x102), HISTORY_PART_NONE);
+    w.bytes.p[1] = HISTORY_KINDS;
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), 0);
+    buf_deinit(&list);
+    end(&w);
+}
+
+static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out(void **state)
+{
+    (void)state;
+    static struct label many[BLOCK_BYTES / 2];
+    struct world w;
+    begin(&w, 0);
+    assert_false(history_has_news(w.h));
+    history_add(w.h, &(struct history_event){ .kind = HISTORY_SENT,
+                                              .count = 1,
+                                              .seconds = -1,
+                                              .group = arena_printf(&w.arena, "%60000s", ""),
+                                              .receiver = arena_printf(&w.arena, "%9000s", ""),
+                                              .text = STR("gone") });
+    const struct history_event e = newest(&w);
+    assert_true(e.group.n == 60000 && e.receiver.n == 65536 - 60007 && e.text.n == 0 &&
+                e.seconds == 0);
+    for (size_t n = 2; n <= 3; n++)
+        history_add(w.h, &(struct history_event){ .count = n,
+                                                  .labels = { many, (BLOCK_BYTES - 14) / 2 },
+                                                  .text = str_of("x", n - 2) });
+    assert_string_equal(order(&w), "12");
+    assert_true(history_has_news(w.h));
+    history_take(w.h, &w.bytes);
+    assert_false(history_has_news(w.h));
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
+    end(&w);
+}
+
+static void blocks_are_filled_to_the_last_byte_and_go_whole(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, BLOCK_BYTES);
+    for (int n = 1; n <= 8; n++)
+        add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 4);
+    assert_string_equal(order(&w), "12345678");
+    add_sized(&w, HISTORY_SENT, 9, BLOCK_BYTES / 4);
+    history_forget(w.h, 8);
+    assert_string_equal(order(&w), "56789");
+    history_forget(w.h, 9);
+    assert_string_equal(order(&w), "9");
+    end(&w);
+}
+
+static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third(void **state)
+{
+    (void)state;
+    static const struct {
+        enum history_kind kind;
+        int bytes;
+    } events[] = { { HISTORY_SENT, 60000 },    { HISTORY_CHANGED, 32768 },
+                   { HISTORY_CHANGED, 32769 }, { HISTORY_CHANGED, 32768 },
+                   { HISTORY_DUE, 65536 },     { HISTORY_SENT, 60000 },
+                   { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
+    struct world w;
+    begin(&w, 0);
+    for (size_t i = 0; i < ARRAY_LEN(events); i++)
+        add_sized(&w, events[i].kind, (int)i, events[i].bytes);
+    assert_string_equal(order(&w), "013457");
+    end(&w);
+}
+
+static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations(void **state)
+{
+    (void)state;
+    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED,
+                                              HISTORY_FIRING,   HISTORY_MUTED,  HISTORY_RESOLVED,
+                                              HISTORY_MUTED };
+    const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
+    const fingerprint fp = labels_fingerprint(labels);
+    struct world w, again;
+    begin(&w, 0);
+    begin(&again, 0);
+    assert_false(history_note_annotations(w.h, fp, 1) || history_note_annotations(w.h, fp, 2));
+    for (size_t i = 0; i < ARRAY_LEN(said); i++, buf_reset(&w.bytes)) {
+        history_add_alert(w.h, fp,
+                          &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
+        history_add(
+            w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
+        history_take(w.h, &w.bytes);
+        history_restore(again.h, buf_view(&w.bytes));
+        assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : said[i]);
+    }
+    assert_string_equal(order(&w), "91929995969");
+    for (uint64_t i = 0; i < 12; i++)
+        assert_int_equal(history_note_annotations(w.h, fp, i / 2), i % 2 == 0 && i >= 2 && i < 10);
+    assert_true(history_note_annotations(again.h, fp, 1)); /* the first after a restart */
+    end(&w);
+    end(&again);
+}
+
+static void what_is_more_than_30_seconds_late_is_put_in_its_place(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        struct world w;
+        const wall_ms late_ms = LATE_MS + i % 2;
+        begin(&w, 0);
+        write_one(&w, HISTORY_SENT, 100000 - late_ms, 1, "b");
+        write_one(&w, HISTORY_SENT, 100000, 2, "b");
+        history_restore(w.h, buf_view(&w.bytes));
+        buf_reset(&w.bytes);
+        write_one(&w, HISTORY_SENT, 100000 - late_ms, 3, "b");
+        if (i < 2)
+            history_restore(w.h, buf_view(&w.bytes));
+        else
+            history_hear(w.h, 200000, buf_view(&w.bytes));
+        assert_string_equal(order(&w), i % 2 ? "132" : "123");
+        end(&w);
+    }
+}
+
+static void order_is_made_over_as_many_blocks_as_it_takes(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    for (int n = 1; n <= 8; n++)
+        add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
+    write_one(&w, HISTORY_SENT, 7, 0, "b");
+    write_one(&w, HISTORY_SENT, 3, 9, "b");
+    write_one(&w, HISTORY_SENT, 3, 0, "b");
+    history_hear(w.h, 100, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "12390456708");
+    end(&w);
+}
+
+static void only_notifications_and_silences_are_taken_from_other_replicas_and_each_once(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    write_one(&w, HISTORY_SENT, 0, 0, "b");
+    for (int kind = 0; kind < HISTORY_KINDS; kind++)
+        write_one(&w, (enum history_kind)kind, 1, kind, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "2345");
+    end(&w);
+}
+
+static void a_replica_tells_its_own_events_after_a_time_also_behind_late_ones(void **state)
+{
+    (void)state;
+    struct world w, other;
+    wall_ms since[3];
+    begin(&w, 0);
+    begin(&other, 0);
+    write_one(&w, HISTORY_SENT, 100000, 1, "a");
+    write_one(&w, HISTORY_SENT, 100001, 2, "a");
+    write_one(&w, HISTORY_SENT, 100002, 3, "b");
+    write_one(&w, HISTORY_SENT, 100003, 4, "a");
+    write_one(&w, HISTORY_SENT, 100004, 5, "");
+    history_restore(w.h, buf_view(&w.bytes));
+    history_known(w.h, (struct str[]){ STR("a"), STR("b"), STR("") }, 3, since);
+    assert_true(since[0] == 100003 && since[1] == 100002 && since[2] == 0);
+    history_add(w.h, &(struct history_event){ .at = 100000 - LATE_MS });
+    history_tell(w.h, STR("a"), 100000, &other.bytes);
+    history_hear(other.h, 200000, buf_view(&other.bytes));
+    assert_string_equal(order(&other), "24");
+    end(&w);
+    end(&other);
+}
+
+static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(void **state)
+{
+    (void)state;
+    struct world w;
+    wall_ms since;
+    begin(&w, 0);
+    for (int i = 1; i <= 20001; i++)
+        history_add(w.h, &(struct history_event){ .at = i,
+                                                  .node = i <= 2 ? STR("a") : STR("b"),
+                                                  .text = STR("0123456789") });
+    history_known(w.h, &(struct str){ "c", 1 }, 1, &since);
+    assert_int_equal(since, 2);
+    history_tell(w.h, STR("a"), 0, &w.bytes);
+    assert_int_equal(w.bytes.n, 1 + (size_t)w.bytes.p[0]);
+    history_tell(w.h, STR("b"), 0, &w.bytes);
+    assert_in_range(w.bytes.n, 256 << 10, (256 << 10) + 30);
+    end(&w);
+}
+
+/* A notification of b whose encoding has so many bytes: what a text cannot fill, labels without names do. */
+static void write_sized(struct world *w, int n, size_t bytes)
+{
+    static struct label many[BLOCK_BYTES / 2];
+    const bool large = bytes > 70000;
+    history_write(&w->bytes, &(struct history_event){
+                                 .kind = HISTORY_SENT,
+                                 .at = 1,
+                                 .count = (uint64_t)n,
+                                 .node = STR("b"),
+                                 .labels = { many, large ? 60000 : 0 },
+                                 .text = arena_printf(&w->arena, "%*s",
+                                                      (int)bytes - (large ? 120012 : 12), "") });
+}
+
+static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    write_sized(&w, 1, BLOCK_BYTES - 4);
+    const size_t first = w.bytes.n;
+    write_sized(&w, 2, BLOCK_BYTES - 3);
+    assert_true(first == 3 + BLOCK_BYTES - 4 && history_restore(w.h, buf_view(&w.bytes)) == first);
+    buf_reset(&w.bytes);
+    write_sized(&w, 3, 65536);
+    write_sized(&w, 4, 65537);
+    assert_int_equal(w.bytes.n, 3 + 65536 + 3 + 65537);
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "13");
+    assert_int_equal(
+        history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")),
+        0); /* so many labels */
+    end(&w);
+    history_free(NULL);
+}
+
+static void the_last_4096_events_that_were_heard_are_no_news(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    for (int n = 0; n <= 4096; n++)
+        write_one(&w, HISTORY_SENT, 1, n, "b");
+    write_one(&w, HISTORY_SENT, 1, 1, "b");
+    write_one(&w, HISTORY_SENT, 1, 4095, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_int_equal(newest(&w).count, 4096);
+    buf_reset(&w.bytes);
+    write_one(&w, HISTORY_SENT, 1, 4096, "b");
+    write_one(&w, HISTORY_SENT, 1, 0, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_int_equal(newest(&w).count, 0);
+    end(&w);
+}
+
+static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times(void **state)
+{
+    (void)state;
+    for (int heard = 0; heard < 2; heard++) {
+        struct world w;
+        begin(&w, 0);
+        for (int n = 1; n <= 6; n++)
+            add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
+        history_add(w.h, &(struct history_event){ .at = 100000, .count = 7 });
+        history_add(w.h, &(struct history_event){ .at = 99999, .count = 8 });
+        write_one(&w, HISTORY_SENT, 99998, 9, "b");
+        write_one(&w, HISTORY_SENT, 99998, 9, "c");
+        history_hear(w.h, 200000, buf_view(&w.bytes));
+        assert_string_equal(order(&w), "1234567899");
+        buf_reset(&w.bytes);
+        write_one(&w, HISTORY_SENT, 1, 0, "b");
+        write_one(&w, HISTORY_SENT, 5, 0, "b");
+        if (heard)
+            history_hear(w.h, 200000, buf_view(&w.bytes));
+        else
+            history_restore(w.h, buf_view(&w.bytes));
+        assert_string_equal(order(&w), "102345069987");
+        end(&w);
+    }
+}
+
+static void an_event_happened_its_seconds_before_unless_that_is_before_1970(void **state)
+{
+    (void)state;
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1.5 }),
+                     3500);
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1e18 }),
+                     5000);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(events_come_newest_first_and_whole),
+        cmocka_unit_test(memory_is_bounded_and_the_oldest_go),
+        cmocka_unit_test(what_is_too_old_is_forgotten),
+        cmocka_unit_test(a_restart_remembers_and_a_torn_end_costs_only_itself),
+        cmocka_unit_test(an_alert_that_goes_on_firing_is_said_once),
+        cmocka_unit_test(changes_and_due_groups_push_nothing_out),
+        cmocka_unit_test(one_that_was_away_hears_what_it_missed_in_its_place),
+        cmocka_unit_test(what_other_replicas_say_is_added_with_their_name),
+        cmocka_unit_test(a_notification_says_which_alerts_it_had_or_that_it_does_not_know),
+        cmocka_unit_test(an_event_is_these_bytes_and_any_less_is_none),
+        cmocka_unit_test(texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out),
+        cmocka_unit_test(blocks_are_filled_to_the_last_byte_and_go_whole),
+        cmocka_unit_test(changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third),
+        cmocka_unit_test(an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations),
+        cmocka_unit_test(what_is_more_than_30_seconds_late_is_put_in_its_place),
+        cmocka_unit_test(order_is_made_over_as_many_blocks_as_it_takes),
+        cmocka_unit_test(
+            only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
+        cmocka_unit_test(a_replica_tells_its_own_events_after_a_time_also_behind_late_ones),
+        cmocka_unit_test(questions_look_at_twenty_thousand_events_and_answers_have_256_kib),
+        cmocka_unit_test(a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib),
+        cmocka_unit_test(the_last_4096_events_that_were_heard_are_no_news),
+        cmocka_unit_test(order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times),
+        cmocka_unit_test(an_event_happened_its_seconds_before_unless_that_is_before_1970),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

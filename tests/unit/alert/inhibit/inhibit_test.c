@@ -1,0 +1,361 @@
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "alert/inhibit/inhibit.h"
+#include "lib/alloc_count.h"
+
+#include <stdio.h>
+
+struct world {
+    struct alert_store *alerts;
+    struct inhibitor *in;
+    struct matcher source[1], target[1];
+    struct str equal[1];
+    struct inhibit_rule rule;
+};
+
+static struct wire_time at(int64_t s)
+{
+    return (struct wire_time){ 1000000 + s, 0 };
+}
+
+/* s="1" inhibits t="1", perhaps with equal cluster. */
+static void begin(struct world *w, bool equal)
+{
+    struct alert_store_options o = { 0 };
+    *w = (struct world){ .alerts = alert_store_new(&o) };
+    w->source[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("s"), .value = STR("1") };
+    w->target[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("t"), .value = STR("1") };
+    w->equal[0] = STR("cluster");
+    w->rule = (struct inhibit_rule){
+        STR("r"), { w->source, 1 }, { w->target, 1 }, w->equal, equal ? 1 : 0
+    };
+    w->in = inhibitor_new(&w->rule, 1, w->alerts);
+}
+
+static void end(struct world *w)
+{
+    inhibitor_free(w->in);
+    alert_store_free(w->alerts);
+}
+
+/* name, s, t, cluster: empty texts are absent labels */
+static struct alert_slot *put(struct world *w, const char *name, const char *s, const char *t,
+                              const char *cluster, int64_t end_s, int64_t now)
+{
+    struct label l[] = { { STR("alertname"), str_c(name) },
+                         { STR("s"), str_c(s) },
+                         { STR("t"), str_c(t) },
+                         { STR("cluster"), str_c(cluster) } };
+    struct alert_spec spec = { .labels = labels_normalize(l, 4),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = at(0),
+                               .ends_at = at(end_s),
+                               .updated_at = at(now) };
+    struct alert_slot *slot;
+    alert_store_put(w->alerts, at(now), &spec, &slot);
+    inhibitor_put(w->in, slot);
+    return slot;
+}
+
+static bool muted(struct world *w, struct alert_slot *s, int64_t now)
+{
+    fingerprint by;
+    return inhibitor_query(w->in, at(now), s, &by);
+}
+
+/* Each rule that keeps an alert as a source holds it once. */
+static size_t sources_count(const struct world *w)
+{
+    size_t n = 0;
+    const struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(w->alerts, &i)) != NULL;)
+        n += s->refs;
+    return n;
+}
+
+static void source_mutes_target_until_it_ends(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
+    assert_false(muted(&w, t, 0));
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 1);
+    fingerprint by;
+    assert_true(inhibitor_query(w.in, at(50), t, &by));
+    assert_int_equal(by, s->fp);
+    assert_false(muted(&w, s, 50));
+    assert_false(muted(&w, t, 100)); /* ends_at <= now */
+    put(&w, "s", "1", "", "", 300, 60);
+    assert_true(muted(&w, t, 200));
+    end(&w);
+}
+
+static void equal_labels_count_missing_as_empty(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, true);
+    put(&w, "s", "1", "", "a", 900, 0);
+    struct alert_slot *same = put(&w, "t", "", "1", "a", 900, 0),
+                      *none = put(&w, "u", "", "1", "", 900, 0);
+    assert_true(muted(&w, same, 1));
+    assert_false(muted(&w, none, 1));
+    put(&w, "s2", "1", "", "", 900, 0);
+    assert_true(muted(&w, none, 1));
+    end(&w);
+}
+
+static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *a = put(&w, "a", "1", "1", "", 900, 0),
+                      *b = put(&w, "b", "1", "1", "", 900, 0);
+    assert_false(muted(&w, a, 1));
+    assert_false(muted(&w, b, 1));
+    struct alert_slot *plain = put(&w, "p", "", "1", "", 900, 0);
+    assert_true(muted(&w, plain, 1));
+    end(&w);
+}
+
+/* One source is indexed per value of the equal labels: the one that lasts longest. */
+static void longest_source_is_indexed_and_hides_others(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    put(&w, "pure", "1", "", "", 300, 0);
+    put(&w, "both", "1", "1", "", 600, 0);
+    struct alert_slot *target = put(&w, "tgt", "1", "1", "", 300, 0);
+    assert_false(
+        muted(&w, target, 1)); /* "both" is indexed, and matches both sides as the target does */
+    end(&w);
+
+    begin(&w, false);
+    put(&w, "both", "1", "1", "", 300, 0);
+    put(&w, "pure", "1", "", "", 600, 0);
+    target = put(&w, "tgt", "1", "1", "", 300, 0);
+    assert_true(muted(&w, target, 1));
+    end(&w);
+}
+
+static void collection_empties_the_slot_of_its_values_even_if_another_was_named(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    put(&w, "short", "1", "", "", 100, 0);
+    put(&w, "long", "1", "", "", 900, 0);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
+    assert_true(muted(&w, t, 50));
+    inhibitor_gc(w.in, at(100)); /* "short" goes, and takes the index entry that names "long" */
+    assert_int_equal(sources_count(&w), 1);
+    assert_false(muted(&w, t, 100));
+    put(&w, "long", "1", "", "", 900, 101); /* received again: indexed again */
+    assert_true(muted(&w, t, 101));
+    end(&w);
+}
+
+static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0),
+                      *t = put(&w, "t", "", "1", "", 900, 0);
+    uint32_t cursor = 0;
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &cursor, 100);
+    assert_false(s->listed);
+    const fingerprint fp = s->fp;
+    assert_ptr_equal(alert_store_get(w.alerts, fp), s); /* its own copy, as upstream */
+    assert_true(muted(&w, t, 99));
+    inhibitor_gc(w.in, at(100));
+    assert_null(alert_store_get(w.alerts, fp));
+    end(&w);
+}
+
+static void held_source_counts_as_firing(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    put(&w, "s", "1", "", "", 100, 0);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
+    alert_store_restored(w.alerts, at(50), at(200));
+    assert_true(muted(&w, t, 200));
+    alert_store_release_held(w.alerts);
+    assert_false(muted(&w, t, 200));
+    end(&w);
+}
+
+static void new_rules_forget_what_the_old_ones_remembered(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 900, 0),
+                      *t = put(&w, "t", "", "1", "", 900, 0),
+                      *other = put(&w, "o", "", "", "", 900, 0);
+    assert_true(muted(&w, t, 1));
+    assert_false(muted(&w, other, 1));
+    inhibitor_free(w.in);
+    w.source[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("t"), .value = STR("1") };
+    w.target[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("alertname"), .value = STR("o") };
+    w.in = inhibitor_new(&w.rule, 1, w.alerts);
+    inhibitor_put(w.in, s);
+    inhibitor_put(w.in, t);
+    inhibitor_put(w.in, other);
+    assert_false(muted(&w, t, 1));
+    assert_true(muted(&w, other, 1));
+    end(&w);
+}
+
+static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
+{
+    (void)state;
+    for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
+        struct world w;
+        struct label l = { STR("t"), STR("1") };
+        const struct alert_spec spec = { .labels = { &l, 1 },
+                                         .starts_at = { at(100).s, later_ns },
+                                         .ends_at = at(900),
+                                         .updated_at = at(200) };
+        begin(&w, false);
+        put(&w, "s", "1", "", "", 100, 1);
+        struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
+        assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
+        alert_store_put(w.alerts, at(200), &spec, &fresh);
+        inhibitor_gc(w.in, at(200));
+        assert_true(muted(&w, old, 200));
+        assert_int_equal(muted(&w, fresh, 200), later_ns == 0);
+        end(&w);
+    }
+}
+
+static void
+of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    fingerprint by;
+    begin(&w, true);
+    inhibitor_free(w.in);
+    const struct inhibit_rule rules[] = {
+        { STR("never"),
+          { w.target, 1 },
+          { w.source, 1 },
+          (struct str[]){ STR("cluster"), STR("alertname") },
+          2 },
+        w.rule,
+        { STR("anywhere"), { w.source, 1 }, { w.target, 1 }, NULL, 0 }
+    };
+    w.in = inhibitor_new(rules, 3, w.alerts);
+    struct alert_slot *here = put(&w, "t", "", "1", "a", 900, 0),
+                      *there = put(&w, "t", "", "1", "b", 900, 0);
+    assert_null(inhibitor_rule(w.in, at(1), here));
+    put(&w, "first", "1", "", "a", 500, 0);
+    struct alert_slot *second = put(&w, "second", "1", "", "a", 500, 0);
+    put(&w, "shorter", "1", "", "a", 499, 0);
+    assert_true(inhibitor_query(w.in, at(1), here, &by) && by == second->fp);
+    assert_ptr_equal(inhibitor_rule(w.in, at(1), here), &rules[1]);
+    assert_ptr_equal(inhibitor_rule(w.in, at(1), there), &rules[2]);
+    assert_null(inhibitor_rule(w.in, at(1), second));
+    assert_int_equal(sources_count(&w), 2 + 3 * 2);
+    end(&w);
+}
+
+static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0),
+                      *taken = put(&w, "taken", "1", "", "", 900, 0);
+    struct alert_slot *left = put(&w, "left", "1", "", "", 900, 0);
+    put(&w, "collected", "", "1", "", 5, 0);
+    put(&w, "unconcerned", "", "", "", 5, 0);
+    put(&w, "other", "", "1", "", 900, 0);
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(10), &(uint32_t){ 0 }, 100);
+    struct inhibitor *old = w.in;
+    w.in = inhibitor_new(&w.rule, 1, w.alerts);
+    assert_false(muted(&w, t, 10));
+    inhibitor_put(w.in, taken);
+    assert_true(left->refs == 1 && taken->refs == 1);
+    assert_true(inhibitor_retire(old, 1));
+    assert_false(inhibitor_retire(old, 1));
+    assert_true(left->refs == 0 && muted(&w, t, 10));
+    end(&w);
+}
+
+static void alerts_that_no_rule_concerns_cost_no_memory_under_any_rules(void **state)
+{
+    (void)state;
+    struct world w;
+    struct alert_slot *v[500];
+    begin(&w, false);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "a%zu", i);
+        v[i] = put(&w, name, "", "", "", 900, 0);
+    }
+    for (int reloads = 0; reloads < 3; reloads++) {
+        inhibitor_free(w.in);
+        w.in = inhibitor_new(&w.rule, 1, w.alerts);
+        assert_false(muted(&w, v[0], 1));
+        const uint64_t before = alloc_count();
+        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+            assert_false(muted(&w, v[i], 1));
+        assert_int_equal(alloc_count(), before);
+    }
+    end(&w);
+    inhibitor_free(NULL);
+}
+
+static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    inhibitor_free(w.in);
+    const struct inhibit_rule rules[] = {
+        { STR("reverse"), { w.target, 1 }, { w.source, 1 }, NULL, 0 }, w.rule, w.rule
+    };
+    w.in = inhibitor_new(rules, ARRAY_LEN(rules), w.alerts);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0);
+    const fingerprint fp = s->fp;
+    put(&w, "s", "1", "", "", 100, 1);
+    assert_int_equal(s->refs, 2);
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &(uint32_t){ 0 }, 100);
+    inhibitor_gc(w.in, at(100));
+    assert_null(alert_store_get(w.alerts, fp));
+    assert_false(muted(&w, put(&w, "t", "", "1", "", 900, 0), 50));
+    end(&w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(source_mutes_target_until_it_ends),
+        cmocka_unit_test(equal_labels_count_missing_as_empty),
+        cmocka_unit_test(two_sided_alerts_do_not_mute_each_other_nor_themselves),
+        cmocka_unit_test(longest_source_is_indexed_and_hides_others),
+        cmocka_unit_test(collection_empties_the_slot_of_its_values_even_if_another_was_named),
+        cmocka_unit_test(source_collected_by_the_store_still_mutes_while_it_has_not_ended),
+        cmocka_unit_test(held_source_counts_as_firing),
+        cmocka_unit_test(new_rules_forget_what_the_old_ones_remembered),
+        cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
+        cmocka_unit_test(
+            of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
+        cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
+        cmocka_unit_test(alerts_that_no_rule_concerns_cost_no_memory_under_any_rules),
+        cmocka_unit_test(a_source_of_several_rules_is_let_go_by_all_of_them),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,179 @@
+/* What is known of an expression without running it. */
+#include "base/regex/regex.h"
+#include "base/regex/syntax_int.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/mem.h"
+
+/* "set a b, prefix ", "affix *a+, prefix ", "none, prefix a". The text is read from memory of its very size. */
+static void describe(struct str text, struct buf *out)
+{
+    static const char *const gaps[] = { [GAP_NONE] = "", [GAP_ANY] = "*", [GAP_SOME] = "+" };
+    struct arena a;
+    struct simple_regex s;
+    char *exact = mem_dup(text.p, text.n);
+    memset(&s, 0xff, sizeof s);
+    arena_init(&a, ARENA_NO_LIMIT);
+    regex_simple_parse(&a, str_of(exact, text.n), &s);
+    buf_c(out, s.kind == SIMPLE_SET ? "set" : s.kind == SIMPLE_AFFIX ? "affix" : "none");
+    for (size_t i = 0; i < s.literals_count; i++)
+        buf_printf(out, " %.*s", STR_ARG(s.literals[i]));
+    if (s.kind == SIMPLE_AFFIX)
+        buf_printf(out, " %s%.*s%s", gaps[s.lead], STR_ARG(s.middle), gaps[s.tail]);
+    if (s.prefix.n)
+        buf_printf(out, ", prefix %.*s", STR_ARG(s.prefix));
+    mem_free(exact);
+    arena_deinit(&a);
+}
+
+static void all_are(const char *const (*cases)[2], size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        struct buf got = { 0 };
+        describe(str_c(cases[i][0]), &got);
+        if (!str_eq(buf_view(&got), str_c(cases[i][1])))
+            fail_msg("%s: %s", cases[i][0], got.p);
+        buf_deinit(&got);
+    }
+}
+
+static void sets_are_multiplied_out(void **state)
+{
+    static const char *const cases[][2] = {
+        { "", "set " },
+        { "a", "set a, prefix a" },
+        { "b|a|b", "set a b" },
+        { "ab|a|abc", "set a ab abc, prefix a" },
+        { "abc|abd", "set abc abd, prefix ab" },
+        { "a|", "set  a" },
+        { "(|)a", "set a, prefix a" },
+        { "(a|b)(?:c|d)e", "set ace ade bce bde" },
+        { "((a)|b(c|))", "set a b bc" },
+        { "\\.\\\\\\\x7f", "set .\\\x7f, prefix .\\\x7f" },
+        { "[a][_ ]", "set a  a_, prefix a" },
+        { "[0-2x]", "set 0 1 2 x" },
+        { "[a-bY-Z5-5]", "set 5 Y Z a b" },
+        { "[a-a]", "set a, prefix a" },
+    };
+    (void)state;
+    all_are(cases, ARRAY_LEN(cases));
+}
+
+static void what_is_not_plain_is_no_set(void **state)
+{
+    static const char *const texts[] = {
+        "[^a]",   "[a-]",       "[-a]",  "[b-a]", "[A-a]", "[0-a]", "[0-:]",        "[:-;]",
+        "[/-9]",  "[A-_]",      "[a-{]", "[]",    "[",     "[a",    "[a-",          "[a]*",
+        "(a)+",   "(a",         "(",     "(?",    "(?i)a", "a)",    "\\d",          "\\",
+        "\\\x80", "\\\xc3\xa4", "a|b?",  "^a",    ".",     "a\xff", "a\xef\xbf\xbd"
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        all_are(&(const char *const[2]){ texts[i], "none" }, 1);
+}
+
+static void a_literal_may_have_a_gap_on_either_side(void **state)
+{
+    static const char *const cases[][2] = {
+        { ".*", "affix *" },          { ".+", "affix +" },      { "a.*", "affix a*, prefix a" },
+        { ".+a\\.", "affix +a." },    { ".*a.+", "affix *a+" }, { ".*?", "none" },
+        { ".*a*", "none" },           { ".*.*", "none" },       { ".*a.*b", "none" },
+        { "a.*?", "none, prefix a" }, { ".*a|b", "none" },
+    };
+    (void)state;
+    all_are(cases, ARRAY_LEN(cases));
+}
+
+static void of_others_the_prefix_is_known_unless_there_may_be_an_alternative(void **state)
+{
+    static const char *const cases[][2] = {
+        { "ab{2}", "none, prefix a" },
+        { "ab\\", "none, prefix ab" },
+        { "a(b|c)+", "none, prefix a" },
+        { "a(b)+|c", "none" },
+        { "a((b)|c)+", "none, prefix a" },
+        { "a\\|b+", "none, prefix a|" },
+        { "a\\(.|b", "none" },
+        { "a.\\Q", "none" },
+        { "a.\\\\Q", "none, prefix a" },
+        { "a[^b]", "none, prefix a" },
+        { "a[^b]|c", "none" },
+        { "a[^b])", "none" },
+        { "a(b|c)[^d]", "none, prefix a" },
+        { "a.)(", "none" },
+        { "|a.", "none" },
+    };
+    (void)state;
+    all_are(cases, ARRAY_LEN(cases));
+}
+
+static void a_zero_byte_is_a_letter_like_others_but_not_in_a_class(void **state)
+{
+    const struct str texts[] = { STR("(a)\0"), STR("[\0]"), STR("\\\0") };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        struct buf got = { 0 };
+        describe(texts[i], &got);
+        assert_true(str_starts(buf_view(&got), i == 0 ? STR("set") : STR("none")));
+        buf_deinit(&got);
+    }
+}
+
+static void sets_are_bounded(void **state)
+{
+    static const struct {
+        const char *first, *piece;
+        size_t times;
+        const char *last;
+        bool is_set;
+    } cases[] = {
+        { "", "[ab]", 12, "", true },
+        { "", "[ab]", 12, "|c", false },
+        { "", "[ab]", 11, "[abc]", false },
+        { "", "a|", SIMPLE_LITERALS_MAX - 1, "a", true },
+        { "", "a", SIMPLE_BYTES_MAX - 1, "|b", true },
+        { "", "a", SIMPLE_BYTES_MAX, "|b", false },
+        { "[ab]", "a", SIMPLE_BYTES_MAX / 2 - 1, "", true },
+        { "[ab]", "a", SIMPLE_BYTES_MAX / 2, "", false },
+        { "", "a", SIMPLE_BYTES_MAX / 2, "[ab]", false },
+        { "((((((((((((((((a", ")", 16, "", true },
+        { "(((((((((((((((((a", ")", 17, "", false },
+        { "", "(a)", 17, "", true },
+        { "[a-p][a-p][a-p]", "()", 20, "", true }, /* each writes all 4096 anew */
+        { "[a-p][a-p][a-p]", "()", 30, "", false },
+        { "", "()", 60000, "[a][b]", true },
+        { "", "()", 70000, "[a][b]", false },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf text = { 0 }, got = { 0 };
+        buf_c(&text, cases[i].first);
+        for (size_t k = 0; k < cases[i].times; k++)
+            buf_c(&text, cases[i].piece);
+        buf_c(&text, cases[i].last);
+        describe(buf_view(&text), &got);
+        if (str_starts(buf_view(&got), STR("set")) != cases[i].is_set)
+            fail_msg("case %zu", i);
+        buf_deinit(&text);
+        buf_deinit(&got);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(sets_are_multiplied_out),
+        cmocka_unit_test(what_is_not_plain_is_no_set),
+        cmocka_unit_test(a_literal_may_have_a_gap_on_either_side),
+        cmocka_unit_test(of_others_the_prefix_is_known_unless_there_may_be_an_alternative),
+        cmocka_unit_test(a_zero_byte_is_a_letter_like_others_but_not_in_a_class),
+        cmocka_unit_test(sets_are_bounded),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

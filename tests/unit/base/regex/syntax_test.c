@@ -1,0 +1,76 @@
+/* Which patterns regex_compile() rejects, and how it translates the others for RE2. In the steps, "%ff" is a byte. */
+#include "lib/scenario.h"
+
+#include "base/mem.h"
+#include "base/regex/regex.h"
+#include "base/regex/syntax_int.h"
+
+/* In memory of its very size, so that a read behind its end shows. */
+static struct str with_bytes(struct str text)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < text.n; i++) {
+        bool escaped = text.p[i] == '%';
+        buf_byte(&b, (char)(escaped ? ascii_xdigit_value(text.p[i + 1]) << 4 |
+                                          ascii_xdigit_value(text.p[i + 2])
+                                    : text.p[i]));
+        i += escaped ? 2 : 0;
+    }
+    struct str exact = { mem_dup(b.p, b.n), b.n };
+    buf_deinit(&b);
+    return exact;
+}
+
+static void say_verdict(struct str shown, struct str text)
+{
+    struct str pattern = with_bytes(text);
+    struct buf out = { 0 };
+    struct err err = { 0 };
+    size_t effort = SIZE_MAX;
+    bool ok = regex_translate(pattern, &out, &effort, &err);
+    if (ok && !scenario_has("translate-only")) {
+        struct regex *re = regex_compile(pattern, 0, &err);
+        ok = re != NULL;
+        regex_release(re);
+    }
+    struct str why = str_sub(str_from(err_text(&err), strlen("error parsing regexp: ")), 0, 72);
+    assert_int_equal(ok, err.code == ERR_NONE);
+    if (!ok)
+        scenario_say("%s  %.*s", shown.p, STR_ARG(why));
+    else if (!str_eq(buf_view(&out), pattern))
+        scenario_say("%s  becomes %s, effort %zu", shown.p, buf_view(&out).p, effort);
+    else if (effort)
+        scenario_say("%s  effort %zu", shown.p, effort);
+    buf_deinit(&out);
+    mem_free((void *)(uintptr_t)pattern.p);
+}
+
+/* check PATTERN...: nothing is said of one that stays as it is and costs nothing */
+static void check(void)
+{
+    for (size_t i = 1; scenario_word(i).n; i++)
+        say_verdict(scenario_word(i), scenario_word(i));
+}
+
+/* repeated PIECE... --times=N [--translate-only]: repeats each piece N times. The option skips a slow compilation. */
+static void repeated(void)
+{
+    struct buf text = { 0 };
+    for (size_t i = 1; scenario_word(i).n; i++)
+        for (int64_t k = scenario_number("times", 0); k > 0; k--)
+            buf_str(&text, scenario_word(i));
+    say_verdict(STR("it"), arena_str_take(scenario_arena(), &text));
+}
+
+static void nothing(void)
+{
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = { { "check", check },
+                                                  { "repeated", repeated },
+                                                  { 0 } };
+    static const char *const paths[] = { "tests/unit/base/regex/syntax.scn", NULL };
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+}

@@ -1,0 +1,317 @@
+/* What snappy, zstd, gzip and deflate promise alike: round trips, limits, refusals. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/mem.h"
+#include "base/rng.h"
+#include "base/wire/gzip.h"
+#include "base/wire/snappy.h"
+#include "base/wire/unpack.h"
+#include "base/wire/zstd.h"
+#include "lib/alloc_count.h"
+#include "lib/zlib_decode.h"
+
+static void encode_zstd(struct str in, struct buf *out)
+{
+    zstd_encode(in, 3, out);
+}
+
+static void encode_gzip(struct str in, struct buf *out)
+{
+    gzip_encode(in, -1, out);
+}
+
+static void encode_deflate(struct str in, struct buf *out)
+{
+    struct deflater *d = deflater_new(DEFLATE_ZLIB, 6);
+    deflater_write(d, in, true, out);
+    deflater_free(d);
+}
+
+static const struct codec {
+    void (*encode)(struct str in, struct buf *out);
+    bool (*decode)(struct str in, size_t limit_bytes, struct buf *out, struct err *err);
+} codecs[] = {
+    { snappy_encode, snappy_decode },
+    { encode_zstd, zstd_decode },
+    { encode_gzip, gzip_decode },
+    { encode_deflate, zlib_decode },
+};
+
+static void fill(struct rng *rng, struct buf *b, size_t n, unsigned variety)
+{
+    buf_reset(b);
+    for (size_t i = 0; i < n; i++)
+        buf_byte(b, (char)rng_below(rng, variety));
+}
+
+static void texts_round_trip_and_are_appended(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_seed(&rng, 2);
+    const size_t sizes[] = { 0, 1, 10, 1000, 65536, 300000 };
+    struct buf text = { 0 };
+    for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
+        for (size_t i = 0; i < ARRAY_LEN(sizes); i++) {
+            struct buf packed = { 0 }, out = { 0 };
+            struct err err;
+            fill(&rng, &text, sizes[i], i % 2 ? 3 : 256);
+            buf_c(&packed, "ab");
+            codecs[c].encode(buf_view(&text), &packed);
+            buf_c(&out, "cd");
+            assert_true(codecs[c].decode(str_from(buf_view(&packed), 2), sizes[i], &out, &err));
+            assert_int_equal(out.n, sizes[i] + 2);
+            assert_memory_equal(out.p, "cd", 2);
+            assert_true(str_eq(str_from(buf_view(&out), 2), buf_view(&text)));
+            assert_int_equal(out.p[out.n], 0);
+            buf_deinit(&packed);
+            buf_deinit(&out);
+        }
+    }
+    buf_deinit(&text);
+}
+
+static void one_byte_over_the_limit_is_refused(void **state)
+{
+    (void)state;
+    struct buf text = { 0 };
+    buf_fill(&text, 'x', 200000);
+    for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
+        struct buf packed = { 0 }, out = { 0 };
+        struct err err;
+        codecs[c].encode(buf_view(&text), &packed);
+        buf_c(&out, "kept");
+        assert_false(codecs[c].decode(buf_view(&packed), text.n - 1, &out, &err));
+        assert_int_equal(err.code, ERR_LIMIT);
+        assert_string_equal(out.p, "kept");
+        assert_false(codecs[c].decode(buf_view(&packed), 0, &out, &err));
+        assert_true(codecs[c].decode(buf_view(&packed), text.n, &out, &err));
+        buf_deinit(&packed);
+        buf_deinit(&out);
+    }
+    buf_deinit(&text);
+}
+
+static void cut_and_changed_texts_never_decode_to_more(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_seed(&rng, 3);
+    struct buf text = { 0 };
+    fill(&rng, &text, 2000, 5);
+    for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
+        struct buf packed = { 0 };
+        codecs[c].encode(buf_view(&text), &packed);
+        for (size_t n = 0; n < packed.n; n++) {
+            struct buf out = { 0 };
+            struct err err;
+            bool ok = codecs[c].decode(str_of(packed.p, n), 4000, &out, &err);
+            assert_false(ok);
+            assert_int_equal(out.n, 0);
+            buf_deinit(&out);
+        }
+        for (int i = 0; i < 2000; i++) {
+            struct buf out = { 0 }, bad = { 0 };
+            struct err err;
+            buf_str(&bad, buf_view(&packed));
+            bad.p[rng_below(&rng, bad.n)] ^= (char)(1 + rng_below(&rng, 255));
+            if (codecs[c].decode(buf_view(&bad), 4000, &out, &err))
+                assert_true(out.n <= 4000);
+            else
+                assert_int_equal(out.n, 0);
+            buf_deinit(&out);
+            buf_deinit(&bad);
+        }
+        buf_deinit(&packed);
+    }
+    buf_deinit(&text);
+}
+
+static void snappy_refuses_a_huge_claim_before_allocating(void **state)
+{
+    (void)state;
+    struct buf out = { 0 };
+    struct err err;
+    uint64_t before = alloc_count();
+    assert_false(snappy_decode(STR("\xff\xff\xff\xff\x0f\x00"), 1u << 20, &out, &err));
+    assert_int_equal(alloc_count() - before, 0);
+    assert_int_equal(err.code, ERR_LIMIT);
+    assert_false(snappy_decode(STR(""), 1u << 20, &out, &err));
+    assert_int_equal(err.code, ERR_INVALID);
+}
+
+static void members_in_a_row_are_one_text(void **state)
+{
+    (void)state;
+    struct buf packed = { 0 }, out = { 0 };
+    struct err err;
+    gzip_encode(STR("hello "), 1, &packed);
+    gzip_encode(STR("world"), 9, &packed);
+    assert_true(gzip_decode(buf_view(&packed), 100, &out, &err));
+    assert_string_equal(out.p, "hello world");
+    buf_reset(&packed);
+    buf_reset(&out);
+    zstd_encode(STR("hello "), 1, &packed);
+    zstd_encode(STR("world"), 9, &packed);
+    assert_true(zstd_decode(buf_view(&packed), 100, &out, &err));
+    assert_string_equal(out.p, "hello world");
+    buf_deinit(&packed);
+    buf_deinit(&out);
+}
+
+static void the_first_byte_of_a_snappy_block_is_that_of_its_first_literal(void **state)
+{
+    (void)state;
+    static const struct {
+        struct str block;
+        bool has;
+    } cases[] = {
+        { STR_INIT("\x01\x00x"), true },     { STR_INIT("\x80\x01\xecx"), true },
+        { STR_INIT("\x01\xf0-x"), true },    { STR_INIT("\x01\xfc----x"), true },
+        { STR_INIT("\x01\xfc----"), false }, { STR_INIT("\x01\x01x"), false },
+        { STR_INIT("\x01\x02x"), false },    { STR_INIT("\x00\x00x"), false },
+        { STR_INIT("\x01"), false },         { STR_INIT("\x80\x80\x80"), false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        char *memory = mem_dup(cases[i].block.p, cases[i].block.n);
+        uint8_t first = 0;
+        assert_int_equal(snappy_first_byte(str_of(memory, cases[i].block.n), &first), cases[i].has);
+        assert_int_equal(first, cases[i].has ? 'x' : 0);
+        mem_free(memory);
+    }
+}
+
+static void a_refusal_says_why_and_leaves_a_text_that_ends(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t codec;
+        struct str packed;
+        const char *text;
+    } cases[] = {
+        { 0, STR_INIT("\x80\x80\x80\x80\x10"), "snappy: corrupt input" },
+        { 0, STR_INIT("\x02\x00x"), "snappy: corrupt input" },
+        { 1, STR_INIT("no frame of zstd"), "zstd: Unknown frame descriptor" },
+        { 1, STR_INIT(""), "zstd: unexpected EOF" },
+        { 2, STR_INIT("no member of gzip"), "gzip: incorrect header check" },
+        { 3, STR_INIT("\x78\x20\0\0\0\1"), "deflate: corrupt input" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf out = { 0 };
+        struct err err;
+        buf_c(&out, "kept");
+        assert_false(codecs[cases[i].codec].decode(cases[i].packed, 9, &out, &err));
+        assert_string_equal(err.text, cases[i].text);
+        assert_string_equal(out.p, "kept");
+        buf_deinit(&out);
+    }
+}
+
+/* Into a buffer that had other bytes. */
+static struct buf used_buffer(void)
+{
+    struct buf b = { 0 };
+    buf_fill(&b, 'x', 1 << 20);
+    buf_reset(&b);
+    return b;
+}
+
+static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(void **state)
+{
+    (void)state;
+    struct unpacker *u = unpacker_new();
+    struct buf text = { 0 };
+    struct rng rng;
+    struct err err;
+    rng_seed(&rng, 4);
+    fill(&rng, &text, 20000, 256);
+    buf_fill(&text, 'y', 300000);
+    for (enum packing packing = PACKING_GZIP; packing <= PACKING_ZSTD; packing++) {
+        struct zstd_packer *z = packing == PACKING_ZSTD ? zstd_packer_new(1) : NULL;
+        struct deflater *d =
+            z ? NULL : deflater_new(packing == PACKING_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
+        struct buf packed = used_buffer(), out = used_buffer();
+        for (int last = 0; last < 2; last++) {
+            const struct str piece =
+                last ? str_from(buf_view(&text), 20000) : str_sub(buf_view(&text), 0, 20000);
+            if (z)
+                zstd_packer_write(z, piece, last, &packed);
+            else
+                deflater_write(d, piece, last, &packed);
+            assert_int_equal(packed.p[packed.n], 0);
+            buf_reset(&out);
+            unpacker_begin(u, packing, buf_view(&packed), text.n);
+            assert_int_equal(unpacker_go_on(u, 0, &out, &err), UNPACK_MORE);
+            assert_int_equal(out.n, 0);
+            assert_int_equal(unpacker_go_on(u, 1, &out, &err), UNPACK_MORE);
+            assert_int_equal(out.n, last ? 128 << 10 : 20000);
+        }
+        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err), UNPACK_DONE);
+        assert_true(str_eq(buf_view(&out), buf_view(&text)) && out.p[out.n] == 0);
+        buf_c(&packed, "what follows the end");
+        unpacker_begin(u, packing, buf_view(&packed), text.n);
+        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err),
+                         packing == PACKING_ZLIB ? UNPACK_DONE : UNPACK_FAILED);
+        zstd_packer_free(z);
+        deflater_free(d);
+        buf_deinit(&packed);
+        buf_deinit(&out);
+    }
+    unpacker_free(u);
+    unpacker_free(NULL);
+    buf_deinit(&text);
+}
+
+static void what_is_written_ends_as_a_c_string(void **state)
+{
+    (void)state;
+    for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
+        struct buf packed = used_buffer(), out = used_buffer();
+        struct err err;
+        codecs[c].encode(STR("text"), &packed);
+        assert_int_equal(packed.p[packed.n], 0);
+        assert_true(codecs[c].decode(buf_view(&packed), 4, &out, &err));
+        assert_string_equal(out.p, "text");
+        buf_deinit(&packed);
+        buf_deinit(&out);
+    }
+}
+
+static void a_packer_works_at_its_level(void **state)
+{
+    (void)state;
+    struct buf text = { 0 }, packed[2] = { { 0 }, { 0 } };
+    struct rng rng;
+    rng_seed(&rng, 5);
+    fill(&rng, &text, 20000, 16);
+    for (int fast = 0; fast < 2; fast++) {
+        struct zstd_packer *z = zstd_packer_new(fast ? -5 : 1);
+        zstd_packer_write(z, buf_view(&text), true, &packed[fast]);
+        zstd_packer_free(z);
+    }
+    assert_true(packed[0].n < packed[1].n);
+    buf_deinit(&packed[0]);
+    buf_deinit(&packed[1]);
+    buf_deinit(&text);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(texts_round_trip_and_are_appended),
+        cmocka_unit_test(one_byte_over_the_limit_is_refused),
+        cmocka_unit_test(cut_and_changed_texts_never_decode_to_more),
+        cmocka_unit_test(snappy_refuses_a_huge_claim_before_allocating),
+        cmocka_unit_test(members_in_a_row_are_one_text),
+        cmocka_unit_test(the_first_byte_of_a_snappy_block_is_that_of_its_first_literal),
+        cmocka_unit_test(a_refusal_says_why_and_leaves_a_text_that_ends),
+        cmocka_unit_test(each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice),
+        cmocka_unit_test(what_is_written_ends_as_a_c_string),
+        cmocka_unit_test(a_packer_works_at_its_level),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

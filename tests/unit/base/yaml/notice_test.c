@@ -1,0 +1,56 @@
+#include "base/yaml/notice.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+static void a_notice_is_a_line_of_its_own_texts(void **state)
+{
+    char value[] = "v";
+    const struct notice_field fields[] = { { "a", { value, 1 } }, { "b", { NULL, 0 } } };
+    struct notices ns;
+    struct buf out = { 0 };
+    (void)state;
+    memset(&ns, 1, sizeof ns);
+    notices_init(&ns);
+    notice_add(NULL, NOTICE_HINT, 1, NULL, 0, "nobody listens");
+    notice_add(&ns, NOTICE_WARNING, 3, fields, 2, "%s text", "some");
+    notice_add(&ns, NOTICE_HINT, 0, NULL, 0, "; bare");
+    value[0] = 'w';
+    assert_true(ns.n == 2 && ns.dropped == 0 && ns.v[0].kind == NOTICE_WARNING);
+    notice_write(&out, &ns.v[0]);
+    notice_write(&out, &ns.v[1]);
+    assert_string_equal(out.p, "line 3: some text a=v b=; bare");
+    buf_deinit(&out);
+    notices_deinit(&ns);
+}
+
+static void what_is_too_much_is_only_counted(void **state)
+{
+    static char mebibyte[1 << 20];
+    const struct notice_field fields[] = { { "large", { mebibyte, sizeof mebibyte } },
+                                           { "small", STR_INIT("v") } };
+    struct notices ns;
+    (void)state;
+    notices_init(&ns);
+    notice_add(&ns, NOTICE_HINT, 0, fields, 2, "with a large field");
+    assert_true(ns.n == 0 && ns.dropped == 1);
+    for (uint32_t line = 1; line <= NOTICES_MAX + 2; line++)
+        notice_add(&ns, NOTICE_HINT, line, NULL, 0, "text");
+    assert_true(ns.n == NOTICES_MAX && ns.dropped == 3 &&
+                ns.v[NOTICES_MAX - 1].line == NOTICES_MAX);
+    notices_deinit(&ns);
+    assert_true(!ns.v && ns.n == 0 && ns.dropped == 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_notice_is_a_line_of_its_own_texts),
+        cmocka_unit_test(what_is_too_much_is_only_counted),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,502 @@
+/* The folder at start. */
+#include "unit/cluster/engine_fixture.h"
+
+#include "base/wire/crc.h"
+
+#define LEFT_OUT "WARN A record of the journal is left out of="
+#define DAMAGED                                                                                    \
+    "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other " \
+    "replicas snapshot="
+
+/* From the journal alone, or from the snapshot alone. */
+static void restart_from(struct world *w, bool snapshot, int64_t down_ms)
+{
+    if (snapshot)
+        keeper_stop(w->k, now(w));
+    run(w, 2, true);
+    restart(w, down_ms);
+}
+
+static void frame(struct buf *segment, char type, struct str payload)
+{
+    buf_le32(segment, (uint32_t)payload.n);
+    buf_le32(segment, crc32c(crc32c(0, &type, 1), payload.p, payload.n));
+    buf_byte(segment, type);
+    buf_str(segment, payload);
+}
+
+static void alerts_come_back_with_the_times_of_their_last_resend(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct world w;
+        begin(&w);
+        for (int i = 0; i < 2; i++) {
+            ask_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
+            run(&w, 100, true);
+        }
+        restart_from(&w, snapshot, 98);
+        EXPECT(&w, "@300 INFO Restored alerts alerts=2 held=0");
+        for (int i = 0; i < 2; i++) {
+            const struct alert_slot *s = slot_of(&w, i ? "1" : "0");
+            assert_int_equal(wire_time_cmp(s->ends_at, wall_at(100 + HOUR_MS)), 0);
+            assert_int_equal(wire_time_cmp(s->updated_at, wall_at(100)), 0);
+        }
+        end(&w);
+    }
+}
+
+static void what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart(
+    void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct world w;
+        begin(&w);
+        put_alert(&w, "before", 14000);
+        put_alert(&w, "after", 17000);
+        run(&w, 16000, true);
+        for (int i = 0; i < 2; i++) {
+            restart_from(&w, snapshot, 5000);
+            assert_true(str_ends(buf_view(&w.trace), STR("INFO Restored alerts alerts=2 held=1")));
+            assert_true(slot_of(&w, "after")->held);
+        }
+        end(&w);
+    }
+}
+
+static void a_start_is_a_sign_of_life(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    put_alert(&w, "A", 5000);
+    run(&w, 6000, true);
+    keeper_stop(w.k, now(&w));
+    run(&w, 0, true);
+    struct buf old = { 0 }, record = { 0 };
+    alert_record_write_saved(&record,
+                             wall_at(1000)); /* an earlier one that is read later does not count */
+    frame(&old, 3, buf_view(&record));
+    memfs_put(w.disk, STR("data/journal.5"), buf_view(&old));
+    restart(&w, 1000);
+    EXPECT(&w, "@7000 INFO Restored alerts alerts=1 held=0");
+    buf_reset(&old);
+    buf_reset(&record);
+    alert_record_write_saved(&record, wall_at(7000));
+    frame(&old, 3, buf_view(&record));
+    memfs_crash(w.disk, NULL);
+    buf_reset(&record);
+    assert_true(memfs_get(w.disk, STR("data/journal.6"), &record));
+    assert_true(str_eq(buf_view(&record), buf_view(&old)));
+    buf_deinit(&old);
+    buf_deinit(&record);
+    end(&w);
+}
+
+static void groups_keep_their_timers_and_an_end_that_was_told_makes_no_group(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct world w;
+        begin(&w);
+        configure(&w, 1);
+        put_alert(&w, "ends", 100000);
+        run(&w, 1000, true);
+        put_alert(&w, "stays", 400000);
+        run(&w, 339000, true);
+        restart_from(&w, snapshot, 1000);
+        configure(&w, 1);
+        assert_int_equal(alerts_count(&w), 2);
+        assert_int_equal(dispatch_groups_count(keeper_dispatch(w.k)), 1);
+        run(&w, 630999 - w.now_ms, true);
+        assert_false(str_contains(buf_view(&w.trace), STR("attempt")));
+        run(&w, 1, true);
+        assert_true(str_contains(buf_view(&w.trace), STR("@631000 attempt of 1")));
+        end(&w);
+    }
+}
+
+static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf segment = { 0 };
+    prepare(&w);
+    for (char type = 1; type <= 6; type++)
+        frame(&segment, type, type == 4 ? STR("\x01\x7f") : STR("\x7f"));
+    frame(&segment, 2, peer_entries(&w, 0, 1, 0));
+    buf_c(&segment, "torn");
+    memfs_put(w.disk, STR("data/journal.0"), buf_view(&segment));
+    start(&w);
+    EXPECT(&w, "@0 " LEFT_OUT "silences err=silences: truncated message; " LEFT_OUT
+               "the notification log err=notification log: truncated message; " LEFT_OUT
+               "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT
+               "alerts err=record of an alert: damaged, kind 127; "
+               "WARN The journal was torn or damaged; a part of it is lost lost_bytes=4 records=7");
+    assert_int_equal(nflog_count(keeper_nflog(w.k)), 1);
+    buf_deinit(&segment);
+    end(&w);
+}
+
+static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(void **state)
+{
+    (void)state;
+    for (int silences = 0; silences < 2; silences++) {
+        struct world w;
+        struct buf file = { 0 }, kept = { 0 };
+        prepare(&w);
+        for (size_t i = 0; i < 2; i++) {
+            buf_str(&file, silences ? peer_silences(&w, 1, 0, 0, 1) : peer_entries(&w, i, 1, 0));
+            buf_c(&file, i ? "\x05torn" : "\x01\x7f");
+        }
+        memfs_put(w.disk, silences ? STR("data/silences") : STR("data/nflog"), buf_view(&file));
+        start(&w);
+        EXPECT(&w,
+               silences
+                   ? "@0 " DAMAGED
+                     "silences records=2 kept=data//silences.damaged err=silence: damaged message"
+                   : "@0 " DAMAGED "notification log records=2 kept=data//nflog.damaged "
+                     "err=notification log entry: damaged message");
+        assert_int_equal(silences ? count(&w) : nflog_count(keeper_nflog(w.k)), 2);
+        assert_true(memfs_get(
+            w.disk, silences ? STR("data/silences.damaged") : STR("data/nflog.damaged"), &kept));
+        assert_true(str_eq(buf_view(&kept), buf_view(&file)));
+        buf_deinit(&file);
+        buf_deinit(&kept);
+        end(&w);
+    }
+}
+
+static struct str with_other_letter(struct world *w, struct str bytes, struct str in, char letter)
+{
+    struct str copy = arena_str(&w->arena, bytes);
+    ((char *)(uintptr_t)copy.p)[str_find(bytes, in)] = letter;
+    return copy;
+}
+
+static void assert_state(struct world *w, const char *key, struct str records)
+{
+    const struct replica r = key[0] == 's' ? silence_store_replica(keeper_silences(w->k))
+                                           : nflog_replica(keeper_nflog(w->k));
+    struct buf state = { 0 };
+    replica_encode_all(&r, &state);
+    assert_true(str_eq(buf_view(&state), records));
+    buf_deinit(&state);
+}
+
+static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void **state)
+{
+    enum { CHANGED = 1, SILENCES = 2, ECHO = 4, CASES = 8 };
+    (void)state;
+    for (int how = 0; how < CASES; how++) {
+        struct world w;
+        struct buf records = { 0 };
+        const char *key = how & SILENCES ? "sil" : "nfl";
+        begin(&w);
+        struct nflog *peer = nflog_new(RETENTION_MS);
+        const struct nflog_value data = { .key = STR("me"), .kind = NFLOG_STR, .s = STR("v") };
+        nflog_log(peer, wall_at(0),
+                  &(struct nflog_entry){ .group_key = STR("g"), .data = &data, .data_count = 1 },
+                  HOUR_MS, &records);
+        struct str sound = how & SILENCES ? peer_silences(&w, 1, 0, 0, 1) : buf_view(&records);
+        struct str changed = with_other_letter(&w, sound, STR("me"), 'w'),
+                   third = with_other_letter(&w, sound, STR("me"), 'h');
+        hear(&w, key, sound);
+        keeper_stop(w.k, now(&w));
+        run(&w, 2, true);
+        if (how & CHANGED)
+            memfs_put(w.disk, how & SILENCES ? STR("data/silences") : STR("data/nflog"), changed);
+        restart(&w, 0);
+        assert_int_equal(
+            str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")),
+            how & CHANGED);
+        struct str own = how & CHANGED ? changed : sound;
+        assert_state(&w, key, own);
+        if (how & ECHO)
+            hear(&w, key, own);
+        hear(&w, key, how & CHANGED ? sound : changed);
+        hear(&w, key, third);
+        assert_state(&w, key, sound);
+        restart_from(&w, false, 0);
+        assert_state(&w, key, sound);
+        nflog_free(peer);
+        buf_deinit(&records);
+        end(&w);
+    }
+}
+
+static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/nflog"), STR("\x05\x07torn"));
+    leave_room(&w, 0);
+    start(&w);
+    assert_true(str_starts(
+        buf_view(&w.trace),
+        STR("@0 " DAMAGED
+            "notification log records=0 kept=nowhere: write: no space left on device err=")));
+    end(&w);
+}
+
+static void a_damaged_snapshot_of_alerts_is_left_out(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/alerts"), STR("x"));
+    start(&w);
+    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what "
+               "still fires err=no "
+               "snapshot of alerts");
+    end(&w);
+}
+
+static void a_silence_that_does_not_compile_is_told_of(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(
+        w.disk, STR("data/silences"),
+        STR("\x0c\x0a\x0a\x0a\x01i\x12\x05\x08\x09\x12\x01n")); /* {id "i", {type 9, name "n"}} */
+    start(&w);
+    EXPECT(&w, "@0 ERROR Failed to compile silence matchers, it will be ignored component=silences "
+               "silence_id=i "
+               "err=unknown matcher type 9");
+    end(&w);
+}
+
+/* ---- The folder ---- */
+
+static void expect_refusal(struct world *w, enum err_code code, const char *text)
+{
+    struct keeper *k;
+    struct err err = { 0 };
+    assert_false(open_keeper(w, &k, &err));
+    assert_string_equal(err.text, text);
+    assert_int_equal(err.code, code);
+    keeper_free(k);
+}
+
+static void a_file_that_cannot_be_read_ends_the_start(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "data/nflog/x",
+          "error loading notification log snapshot: open data/nflog: is a directory" },
+        { "data/silences/x",
+          "error loading silences snapshot: open data/silences: is a directory" },
+        { "data/alerts/x", "open data/alerts: is a directory" },
+        { "data/journal.0/x",
+          "journal segment data//journal.0: open data/journal.0: is a directory" },
+        { "data/tocsin.lock/x",
+          "storage path \"data/\" cannot be written: open data/tocsin.lock: is a directory" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        prepare(&w);
+        memfs_put(w.disk, str_c(cases[i][0]), STR_EMPTY);
+        expect_refusal(&w, ERR_IO, cases[i][1]);
+        end(&w);
+    }
+}
+
+static void a_folder_has_one_owner(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/tocsin.lock"), STR("a process before, with a longer name\n"));
+    start(&w);
+    expect_refusal(
+        &w, ERR_CONFLICT,
+        "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
+    end(&w);
+}
+
+static void a_full_disk_does_not_keep_it_from_starting(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("other"), STR("x"));
+    leave_room(&w, 0);
+    start(&w);
+    assert_true(str_contains(keeper_trouble(w.k), STR("no space left")));
+    expect_refusal(
+        &w, ERR_CONFLICT,
+        "storage path \"data/\" is in use by another process; each process needs one of its own");
+    memfs_set_faults(w.disk, NULL);
+    forget(&w);
+    run(&w, 2500, true);
+    EXPECT(
+        &w,
+        "@1000 commit(saved trial); INFO The journal is written again waiting_bytes=0; snapshot");
+    end(&w);
+}
+
+static void a_folder_that_cannot_be_written_ends_the_start(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_sync_at = 1 });
+    expect_refusal(&w, ERR_IO,
+                   "storage path \"data/\" cannot be written: journal: sync: input/output error");
+    end(&w);
+    prepare(&w);
+    memfs_put(w.disk, STR("data"), STR("a file"));
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" cannot be written: mkdir data: file exists");
+    end(&w);
+}
+
+static bool no_locks(struct fs *fs, struct fs_file *f, struct err *err)
+{
+    (void)fs;
+    (void)f;
+    return err_set(err, ERR_IO, "no locks available");
+}
+
+static void a_file_system_without_locks_is_used(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_fs(w.disk)->lock = no_locks;
+    start(&w);
+    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the "
+               "storage path err=no "
+               "locks available");
+    end(&w);
+}
+
+static void the_names_that_lead_to_a_new_folder_outlast_a_power_failure(void **state)
+{
+    (void)state;
+    static const char *const dirs[] = { "a", "a/b/c", "/a/b//" };
+    for (size_t i = 0; i < ARRAY_LEN(dirs); i++) {
+        struct world w;
+        struct err err;
+        prepare(&w);
+        for (size_t round = 0; round < 2; round++) {
+            w.k = keeper_new(&w.options, now(&w).mono);
+            assert_true(
+                keeper_open(w.k, memfs_fs(w.disk), str_c(dirs[i]), STR("me"), now(&w), &err));
+            assert_int_equal(count(&w), round);
+            make_silence(&w, 0);
+            memfs_crash(w.disk, NULL);
+            kill_keeper(&w);
+        }
+        end(&w);
+    }
+}
+
+static struct fs real;
+static struct buf synced;
+
+static bool note_sync_dir(struct fs *fs, struct str path, struct err *err)
+{
+    buf_printf(&synced, "%.*s ", STR_ARG(path));
+    return str_eq(path, STR("x/closed")) ? err_set(err, ERR_IO, "permission denied")
+                                         : real.sync_dir(fs, path, err);
+}
+
+static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = { { "a/b", "a . a/b " },
+                                            { "/a/b//", "/a / /a/b// " },
+                                            { "x/closed/c/d",
+                                              "x/closed/c x/closed x/closed/c/d " } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct err err;
+        prepare(&w);
+        struct fs *fs = memfs_fs(w.disk);
+        assert_true(fs_mkdir_all(fs, str_c(cases[i][0]), &err));
+        real = *fs;
+        fs->sync_dir = note_sync_dir;
+        w.k = keeper_new(&w.options, now(&w).mono);
+        assert_true(keeper_open(w.k, fs, str_c(cases[i][0]), STR("me"), now(&w), &err));
+        assert_true(str_starts(buf_view(&synced), str_c(cases[i][1])));
+        buf_deinit(&synced);
+        end(&w);
+    }
+}
+
+static bool open_lock_to_read_only(struct fs *fs, struct str path, unsigned flags,
+                                   struct fs_file **f, struct err *err)
+{
+    if (str_ends(path, STR("tocsin.lock")) && (flags & FS_WRITE))
+        return err_set(err, ERR_IO, "permission denied");
+    return real.open(fs, path, flags, f, err);
+}
+
+static void the_lock_file_of_another_user_locks_all_the_same(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/tocsin.lock"), STR("root\n"));
+    real = *memfs_fs(w.disk);
+    memfs_fs(w.disk)->open = open_lock_to_read_only;
+    start(&w);
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" is in use by root; each process needs one of its own");
+    end(&w);
+}
+
+static void what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        const uint64_t groups = snapshot ? (1 << 17) + 1 : 2;
+        struct world w;
+        begin(&w);
+        put_alert(&w, "A", 0);
+        const struct alert_slot *s = slot_of(&w, "A");
+        for (uint64_t group = 0; group < groups; group++)
+            alert_store_tell(keeper_alerts(w.k), s, group);
+        keeper_feed(w.k, now(&w), NULL);
+        end_turn(&w);
+        run(&w, 10, true);
+        restart_from(&w, snapshot, 0);
+        s = slot_of(&w, "A");
+        for (uint64_t group = 0; group <= groups; group++)
+            assert_int_equal(alert_store_was_told(keeper_alerts(w.k), s, group), group < groups);
+        end(&w);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(alerts_come_back_with_the_times_of_their_last_resend),
+        cmocka_unit_test(
+            what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart),
+        cmocka_unit_test(a_start_is_a_sign_of_life),
+        cmocka_unit_test(groups_keep_their_timers_and_an_end_that_was_told_makes_no_group),
+        cmocka_unit_test(
+            a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over),
+        cmocka_unit_test(of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept),
+        cmocka_unit_test(what_a_changed_snapshot_has_gives_way_to_the_first_other_copy),
+        cmocka_unit_test(a_damaged_snapshot_on_a_full_disk_does_not_end_the_start),
+        cmocka_unit_test(a_damaged_snapshot_of_alerts_is_left_out),
+        cmocka_unit_test(a_silence_that_does_not_compile_is_told_of),
+        cmocka_unit_test(a_file_that_cannot_be_read_ends_the_start),
+        cmocka_unit_test(a_folder_has_one_owner),
+        cmocka_unit_test(a_full_disk_does_not_keep_it_from_starting),
+        cmocka_unit_test(a_folder_that_cannot_be_written_ends_the_start),
+        cmocka_unit_test(a_file_system_without_locks_is_used),
+        cmocka_unit_test(the_names_that_lead_to_a_new_folder_outlast_a_power_failure),
+        cmocka_unit_test(names_are_synced_upwards_as_far_as_that_is_allowed),
+        cmocka_unit_test(the_lock_file_of_another_user_locks_all_the_same),
+        cmocka_unit_test(what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,257 @@
+/* AWS's services: what is asked, in which of their three ways, and what becomes of the answers. */
+#include "discovery/providers/registry.h"
+#include "unit/discovery/mechanism_fixture.h"
+
+#define KEYS "region: r, access_key: k, secret_key: s"
+
+static struct str header(const struct ask *a, const char *name)
+{
+    for (size_t i = 0; i < a->headers_count; i++)
+        if (str_eq_nocase(a->headers[i].name, str_c(name)))
+            return a->headers[i].value;
+    return STR_EMPTY;
+}
+
+/* The next ask whose body has the text; all go to the same URL. */
+static void reply(struct hand *h, const char *url, const char *body, const char *answer)
+{
+    for (struct ask **at = &h->m->asks; *at; at = &(*at)->next) {
+        struct ask *a = *at;
+        if (!str_contains(a->url, str_c(url)) || !str_contains(a->body, str_c(body)))
+            continue;
+        *at = a->next;
+        a->next = NULL;
+        assert_true(str_starts(header(a, "Authorization"), STR("AWS4-HMAC-SHA256 Credential=k/")));
+        hand_answer(h, a, 200, NULL, NULL, str_c(answer));
+        return;
+    }
+    fail_msg("nothing asked %s for %s", url, body);
+}
+
+static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &ec2_kind, "{" KEYS "}");
+    hand_start(&h);
+    reply(&h, "https://ec2.r.amazonaws.com/", "DescribeAvailabilityZones",
+          "<r><availabilityZoneInfo><item><zoneName>ra</zoneName><zoneId>z1</zoneId></item></"
+          "availabilityZoneInfo></r>");
+    reply(&h, "ec2", "DescribeInstances", "<r><nextToken>t</nextToken></r>");
+    reply(&h, "ec2", "NextToken=t",
+          "<r><reservationSet><item><ownerId>o</ownerId><instancesSet><item><instanceId>off</"
+          "instanceId></item><item><instanceId>i</instanceId>"
+          "<privateIpAddress>10.0.0.1</privateIpAddress><placement><availabilityZone>ra</"
+          "availabilityZone></placement>"
+          "<tagSet><item><key>a-b</key><value>c</value></item></tagSet></item></instancesSet></"
+          "item></reservationSet></r>");
+    assert_string_equal(hand_targets(&h),
+                        "{__address__=\"10.0.0.1:80\", __meta_ec2_availability_zone=\"ra\", "
+                        "__meta_ec2_availability_zone_id=\"z1\", "
+                        "__meta_ec2_instance_id=\"i\", __meta_ec2_owner_id=\"o\", "
+                        "__meta_ec2_private_ip=\"10.0.0.1\", "
+                        "__meta_ec2_region=\"r\", __meta_ec2_tag_a_b=\"c\"}\n");
+    hand_end(&h);
+}
+
+static void lightsail_speaks_json(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &lightsail_kind, "{" KEYS "}");
+    hand_start(&h);
+    struct ask *a = hand_take(&h, "https://lightsail.r.amazonaws.com/");
+    assert_true(str_eq(a->body, STR("{}")));
+    assert_true(str_eq(header(a, "X-Amz-Target"), STR("Lightsail_20161128.GetInstances")));
+    hand_answer(&h, a, 200, NULL, NULL,
+                STR("{\"instances\":[{\"name\":\"a\",\"privateIpAddress\":\"10.0.0.1\","
+                    "\"ipv6Addresses\":[\"fd::1\"],\"tags\":[{\"key\":\"x\",\"value\":\"y\"},"
+                    "{\"key\":\"z\"}]},{\"name\":\"off\"}],\"nextPageToken\":\"t\"}"));
+    reply(&h, "lightsail", "{\"pageToken\":\"t\"}", "{\"instances\":[]}");
+    assert_string_equal(hand_targets(&h),
+                        "{__address__=\"10.0.0.1:80\", __meta_lightsail_instance_name=\"a\", "
+                        "__meta_lightsail_ipv6_addresses=\",fd::1,\", "
+                        "__meta_lightsail_private_ip=\"10.0.0.1\", __meta_lightsail_region=\"r\", "
+                        "__meta_lightsail_tag_x=\"y\"}\n");
+    hand_end(&h);
+}
+
+static void kafka_is_asked_by_paths(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &msk_kind, "{" KEYS ", port: 11001}");
+    hand_start(&h);
+    reply(&h,
+          "https://kafka.r.amazonaws.com/api/v2/"
+          "clusters?clusterTypeFilter=PROVISIONED&maxResults=100",
+          "",
+          "{\"clusterInfoList\":[{\"clusterArn\":\"arn:x/"
+          "c\",\"clusterName\":\"c\",\"tags\":{\"a\":\"b\"},"
+          "\"provisioned\":{\"openMonitoring\":{\"prometheus\":{\"nodeExporter\":{"
+          "\"enabledInBroker\":true}}}}}]}");
+    reply(&h, "/v1/clusters/arn:x%2Fc/nodes?maxResults=100", "",
+          "{\"nodeInfoList\":[{\"brokerNodeInfo\":{\"brokerId\":1.0,\"endpoints\":[\"b-1.x\"]}},{"
+          "\"controllerNodeInfo\":{\"endpoints\":[\"c-1.x\"]}},{}]}");
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"b-1.x:11001\", __meta_msk_broker_endpoint_index=\"0\", "
+        "__meta_msk_broker_id=\"1\", "
+        "__meta_msk_broker_node_exporter_enabled=\"true\", __meta_msk_cluster_arn=\"arn:x/c\", "
+        "__meta_msk_cluster_name=\"c\", "
+        "__meta_msk_cluster_tag_a=\"b\", __meta_msk_node_type=\"BROKER\"}\n"
+        "{__address__=\"c-1.x:11001\", __meta_msk_cluster_arn=\"arn:x/c\", "
+        "__meta_msk_cluster_name=\"c\", __meta_msk_cluster_tag_a=\"b\", "
+        "__meta_msk_controller_endpoint_index=\"0\", __meta_msk_node_type=\"CONTROLLER\"}\n");
+    hand_end(&h);
+}
+
+static void databases_are_asked_for_in_forms_and_answer_in_xml(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &rds_kind, "{" KEYS ", filters: [{name: engine, values: [mysql]}]}");
+    hand_start(&h);
+    reply(&h, "https://rds.r.amazonaws.com/",
+          "Action=DescribeDBClusters&Version=2014-10-31&MaxRecords=100",
+          "<DescribeDBClustersResponse><DescribeDBClustersResult><DBClusters><DBCluster><"
+          "DBClusterArn>arn</DBClusterArn><MultiAZ>false</MultiAZ>"
+          "<ClusterCreateTime>2024-01-02T03:04:05.678Z</"
+          "ClusterCreateTime><DBClusterMembers><DBClusterMember><DBInstanceIdentifier>i"
+          "</DBInstanceIdentifier><IsClusterWriter>true</IsClusterWriter></DBClusterMember></"
+          "DBClusterMembers></DBCluster></DBClusters>"
+          "</DescribeDBClustersResult></DescribeDBClustersResponse>");
+    reply(&h, "rds",
+          "&Filters.Filter.1.Name=db-cluster-id&Filters.Filter.1.Values.Value.1=arn&Filters.Filter."
+          "2.Name=engine&Filters.Filter.2.Values.Value.1=mysql",
+          "<X><DescribeDBInstancesResult><DBInstances><DBInstance><DBInstanceIdentifier>i</"
+          "DBInstanceIdentifier><DBName>d</DBName>"
+          "<Endpoint><Address>db.x</Address><Port>3306</Port></Endpoint><TagList><Tag><Key>a</"
+          "Key><Value>b</Value></Tag><Tag><Key>c</Key>"
+          "<Value>d</Value></Tag></TagList></DBInstance></DBInstances></"
+          "DescribeDBInstancesResult></X>");
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"db.x:80\", __meta_rds_cluster_arn=\"arn\", "
+        "__meta_rds_cluster_cluster_create_time=\"2024-01-02T03:04:05Z\", "
+        "__meta_rds_cluster_multi_az=\"false\", __meta_rds_instance_db_name=\"d\", "
+        "__meta_rds_instance_endpoint_address=\"db.x\", "
+        "__meta_rds_instance_endpoint_port=\"3306\", __meta_rds_instance_identifier=\"i\", "
+        "__meta_rds_instance_is_cluster_writer=\"true\", "
+        "__meta_rds_instance_tag_a=\"b\", __meta_rds_instance_tag_c=\"d\"}\n");
+    hand_end(&h);
+}
+
+static void caches_have_nodes_or_are_serverless(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &elasticache_kind,
+               "{" KEYS ", clusters: ['arn:aws:elasticache:r:1:replicationgroup:g']}");
+    hand_start(&h);
+    reply(&h, "https://elasticache.r.amazonaws.com/",
+          "Action=DescribeCacheClusters&Version=2015-02-02&MaxRecords=100&ShowCacheNodeInfo=true&"
+          "CacheClusterId=g",
+          "<X><DescribeCacheClustersResult><CacheClusters><CacheCluster><ARN>c</"
+          "ARN><CacheNodes><CacheNode><CacheNodeId>0001</CacheNodeId>"
+          "<Endpoint><Address>n.x</Address><Port>6379</Port></Endpoint></CacheNode></"
+          "CacheNodes><SecurityGroups><member><SecurityGroupId>sg"
+          "</SecurityGroupId></member></SecurityGroups></CacheCluster></CacheClusters></"
+          "DescribeCacheClustersResult></X>");
+    reply(&h, "elasticache", "Action=DescribeServerlessCaches&Version=2015-02-02&MaxResults=50",
+          "<X><DescribeServerlessCachesResult><ServerlessCaches><member><ARN>s</"
+          "ARN><Endpoint><Address>s.x</Address><Port>6380</Port></Endpoint>"
+          "<SubnetIds><SubnetId>n1</SubnetId><SubnetId>n2</SubnetId></SubnetIds></member></"
+          "ServerlessCaches></DescribeServerlessCachesResult></X>");
+    reply(&h, "elasticache", "Action=ListTagsForResource&Version=2015-02-02&ResourceName=s",
+          "<X><ListTagsForResourceResult><TagList><Tag><Key>a</Key><Value>b</Value></Tag></"
+          "TagList></ListTagsForResourceResult></X>");
+    reply(&h, "elasticache", "ResourceName=c",
+          "<X><ListTagsForResourceResult><TagList/></ListTagsForResourceResult></X>");
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"n.x:6379\", __meta_elasticache_cache_cluster_arn=\"c\", "
+        "__meta_elasticache_cache_cluster_node_endpoint_address=\"n.x\", "
+        "__meta_elasticache_cache_cluster_node_endpoint_port=\"6379\", "
+        "__meta_elasticache_cache_cluster_node_id=\"0001\", "
+        "__meta_elasticache_cache_cluster_security_group_membership_id_0=\"sg\", "
+        "__meta_elasticache_deployment_option=\"node\"}\n"
+        "{__address__=\"s.x:6380\", __meta_elasticache_deployment_option=\"serverless\", "
+        "__meta_elasticache_serverless_cache_arn=\"s\", "
+        "__meta_elasticache_serverless_cache_endpoint_address=\"s.x\", "
+        "__meta_elasticache_serverless_cache_endpoint_port=\"6380\", "
+        "__meta_elasticache_serverless_cache_subnet_id_0=\"n1\", "
+        "__meta_elasticache_serverless_cache_subnet_id_1=\"n2\", "
+        "__meta_elasticache_serverless_cache_tag_a=\"b\"}\n");
+    hand_end(&h);
+}
+
+/* By way of aws_sd, too. */
+static void a_task_has_an_interface_or_is_where_its_host_is(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &aws_kind, "{role: ecs, " KEYS "}");
+    hand_start(&h);
+    reply(&h, "https://ecs.r.amazonaws.com/", "{\"maxResults\":100}", "{\"clusterArns\":[\"C\"]}");
+    reply(&h, "ecs", "{\"clusters\":[\"C\"],\"include\":[\"TAGS\"]}",
+          "{\"clusters\":[{\"clusterArn\":\"C\",\"clusterName\":\"c\",\"tags\":[{\"key\":\"a\","
+          "\"value\":\"b\"}]}]}");
+    struct ask *list = hand_take(&h, "ecs"), *other = hand_take(&h, "ecs");
+    bool services_first = str_ends(header(list, "X-Amz-Target"), STR("ListServices"));
+    hand_answer(&h, services_first ? list : other, 200, NULL, NULL,
+                STR("{\"serviceArns\":[\"S\"]}"));
+    hand_answer(&h, services_first ? other : list, 200, NULL, NULL,
+                STR("{\"taskArns\":[\"T1\",\"T2\"]}"));
+    reply(&h, "ecs", "{\"cluster\":\"C\",\"services\":[\"S\"],\"include\":[\"TAGS\"]}",
+          "{\"services\":[{\"clusterArn\":\"C\",\"serviceArn\":\"S\",\"serviceName\":\"web\","
+          "\"status\":\"ACTIVE\"}]}");
+    reply(&h, "ecs", "{\"cluster\":\"C\",\"tasks\":[\"T1\",\"T2\"],\"include\":[\"TAGS\"]}",
+          "{\"tasks\":[{\"clusterArn\":\"C\",\"taskArn\":\"T1\",\"group\":\"service:web\","
+          "\"attachments\":[{\"type\":\"ElasticNetworkInterface\",\"details\":["
+          "{\"name\":\"networkInterfaceId\",\"value\":\"eni\"},{\"name\":\"privateIPv4Address\","
+          "\"value\":\"10.0.0.1\"}]}]},"
+          "{\"clusterArn\":\"C\",\"taskArn\":\"T2\",\"group\":\"family:job\","
+          "\"containerInstanceArn\":\"H\"}]}");
+    reply(&h, "ecs", "{\"cluster\":\"C\",\"containerInstances\":[\"H\"]}",
+          "{\"containerInstances\":[{\"containerInstanceArn\":\"H\",\"ec2InstanceId\":\"i-1\"}]}");
+    reply(&h, "https://ec2.r.amazonaws.com/",
+          "Action=DescribeNetworkInterfaces&Version=2016-11-15&NetworkInterfaceId.1=eni",
+          "<X><networkInterfaceSet><item><networkInterfaceId>eni</"
+          "networkInterfaceId><association><publicIp>1.1.1.1</publicIp></association></item>"
+          "</networkInterfaceSet></X>");
+    reply(&h, "ec2", "Action=DescribeInstances&Version=2016-11-15&InstanceId.1=i-1",
+          "<X><reservationSet><item><instancesSet><item><instanceId>i-1</"
+          "instanceId><privateIpAddress>10.0.0.2</privateIpAddress></item></instancesSet>"
+          "</item></reservationSet></X>");
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.1:80\", __meta_ecs_cluster=\"c\", __meta_ecs_cluster_arn=\"C\", "
+        "__meta_ecs_ip_address=\"10.0.0.1\", "
+        "__meta_ecs_network_mode=\"awsvpc\", __meta_ecs_public_ip=\"1.1.1.1\", "
+        "__meta_ecs_region=\"r\", __meta_ecs_service=\"web\", "
+        "__meta_ecs_service_arn=\"S\", __meta_ecs_service_status=\"ACTIVE\", "
+        "__meta_ecs_tag_cluster_a=\"b\", __meta_ecs_task_arn=\"T1\", "
+        "__meta_ecs_task_group=\"service:web\"}\n"
+        "{__address__=\"10.0.0.2:80\", __meta_ecs_cluster=\"c\", __meta_ecs_cluster_arn=\"C\", "
+        "__meta_ecs_container_instance_arn=\"H\", "
+        "__meta_ecs_ec2_instance_id=\"i-1\", __meta_ecs_ec2_instance_private_ip=\"10.0.0.2\", "
+        "__meta_ecs_ip_address=\"10.0.0.2\", "
+        "__meta_ecs_network_mode=\"bridge\", __meta_ecs_region=\"r\", "
+        "__meta_ecs_tag_cluster_a=\"b\", __meta_ecs_task_arn=\"T2\", "
+        "__meta_ecs_task_group=\"family:job\"}\n");
+    hand_end(&h);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ec2_lists_instances_that_have_an_address_page_by_page),
+        cmocka_unit_test(lightsail_speaks_json),
+        cmocka_unit_test(kafka_is_asked_by_paths),
+        cmocka_unit_test(databases_are_asked_for_in_forms_and_answer_in_xml),
+        cmocka_unit_test(caches_have_nodes_or_are_serverless),
+        cmocka_unit_test(a_task_has_an_interface_or_is_where_its_host_is),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

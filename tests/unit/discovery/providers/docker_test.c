@@ -1,0 +1,219 @@
+/* Docker and its swarm. The targets are those that Prometheus 3.14 makes of the same answers. */
+#include "discovery/providers/registry.h"
+#include "unit/discovery/mechanism_fixture.h"
+
+#define JSON(...) #__VA_ARGS__
+
+static const char containers[] = JSON([
+    {
+        "Id" : "a",
+        "Names" : ["/web"],
+        "Image" : "i",
+        "ImageID" : "sha",
+        "Labels" : { "x.y" : "z" },
+        "HostConfig" : { "NetworkMode" : "bridge" },
+        "Ports" : [
+            { "Type" : "udp", "PrivatePort" : 53 },
+            { "Type" : "tcp", "PrivatePort" : 8080, "PublicPort" : 18080, "IP" : "0.0.0.0" }
+        ],
+        "NetworkSettings" : {
+            "Networks" : {
+                "second" : { "IPAddress" : "10.1.0.2" },
+                "first" : { "NetworkID" : "n", "IPAddress" : "10.0.0.2" }
+            }
+        }
+    },
+    {
+        "Id" : "b",
+        "Names" : ["/beside"],
+        "HostConfig" : { "NetworkMode" : "container:a" },
+        "NetworkSettings" : {}
+    },
+    {
+        "Id" : "c",
+        "Names" : ["/bare"],
+        "HostConfig" : { "NetworkMode" : "host" },
+        "NetworkSettings" : { "Networks" : { "host" : {} } }
+    },
+    {
+        "Id" : "nameless",
+        "NetworkSettings" : { "Networks" : { "first" : { "IPAddress" : "10.0.0.9" } } }
+    }
+]);
+static const char networks[] = JSON([ {
+    "Id" : "n",
+    "Name" : "first",
+    "Scope" : "local",
+    "Internal" : true,
+    "Ingress" : false,
+    "Labels" : { "k" : "v" }
+} ]);
+static const char nodes[] = JSON([ {
+    "ID" : "m",
+    "Spec" : { "Role" : "manager", "Availability" : "active" },
+    "Status" : { "State" : "ready", "Addr" : "192.0.2.1" },
+    "Description" : { "Hostname" : "h", "Engine" : { "EngineVersion" : "28" } },
+    "ManagerStatus" : { "Leader" : true, "Reachability" : "reachable", "Addr" : "192.0.2.1:2377" }
+} ]);
+static const char services[] = JSON([
+    {
+        "ID" : "s",
+        "Spec" : {
+            "Name" : "web",
+            "Mode" : { "Global" : {} },
+            "TaskTemplate" : { "ContainerSpec" : { "Image" : "i" } }
+        },
+        "Endpoint" : {
+            "VirtualIPs" : [ { "Addr" : "10.0.0.5/24" } ],
+            "Ports" : [
+                { "Protocol" : "udp", "PublishedPort" : 53 },
+                { "Protocol" : "tcp", "PublishedPort" : 90, "PublishMode" : "ingress" }
+            ]
+        }
+    },
+    {
+        "ID" : "t",
+        "Spec" : { "Mode" : { "Replicated" : {} }, "TaskTemplate" : { "ContainerSpec" : {} } },
+        "Endpoint" : { "VirtualIPs" : [ { "Addr" : "10.0.0.6/24" } ] }
+    }
+]);
+static const char tasks[] = JSON([ {
+    "ID" : "j",
+    "ServiceID" : "s",
+    "NodeID" : "m",
+    "Slot" : 2,
+    "DesiredState" : "running",
+    "Status" : {
+        "State" : "starting",
+        "PortStatus" :
+            { "Ports" : [ { "Protocol" : "tcp", "PublishedPort" : 91, "PublishMode" : "host" } ] }
+    },
+    "NetworksAttachments" : [ { "Network" : { "ID" : "n" }, "Addresses" : ["10.0.0.7/24"] } ]
+} ]);
+
+static void begin(struct hand *h, const struct discovery_kind *kind, const char *config)
+{
+    hand_begin(h, kind, config);
+    hand_start(h);
+    hand_answer(h, hand_take(h, "http://d:2375/_ping"), 200, "Api-Version", "1.45", STR("OK"));
+}
+
+static void containers_are_targets_in_their_first_network(void **state)
+{
+    struct hand h;
+    (void)state;
+    begin(&h, &docker_kind, "{host: 'tcp://d:2375'}");
+    hand_reply(&h, "/v1.45/containers/json", containers);
+    hand_reply(&h, "/v1.45/networks", networks);
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.2:80\", __meta_docker_container_id=\"b\", "
+        "__meta_docker_container_name=\"/beside\", "
+        "__meta_docker_container_network_mode=\"container:a\", __meta_docker_network_id=\"n\", "
+        "__meta_docker_network_ingress=\"false\", __meta_docker_network_internal=\"true\", "
+        "__meta_docker_network_ip=\"10.0.0.2\","
+        " __meta_docker_network_label_k=\"v\", __meta_docker_network_name=\"first\", "
+        "__meta_docker_network_scope=\"local\"}\n"
+        "{__address__=\"10.0.0.2:8080\", __meta_docker_container_id=\"a\", "
+        "__meta_docker_container_image=\"i\", "
+        "__meta_docker_container_image_id=\"sha\", __meta_docker_container_label_x_y=\"z\", "
+        "__meta_docker_container_name=\"/web\", __meta_docker_container_network_mode=\"bridge\", "
+        "__meta_docker_network_id=\"n\", "
+        "__meta_docker_network_ingress=\"false\", __meta_docker_network_internal=\"true\", "
+        "__meta_docker_network_ip=\"10.0.0.2\","
+        " __meta_docker_network_label_k=\"v\", __meta_docker_network_name=\"first\", "
+        "__meta_docker_network_scope=\"local\", "
+        "__meta_docker_port_private=\"8080\", __meta_docker_port_public=\"18080\", "
+        "__meta_docker_port_public_ip=\"0.0.0.0\"}\n"
+        "{__address__=\"localhost\", __meta_docker_container_id=\"c\", "
+        "__meta_docker_container_name=\"/bare\", "
+        "__meta_docker_container_network_mode=\"host\"}\n");
+    hand_end(&h);
+}
+
+static void nodes_are_targets_at_the_configured_port(void **state)
+{
+    struct hand h;
+    (void)state;
+    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: nodes}");
+    hand_reply(&h, "/v1.45/nodes", nodes);
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"192.0.2.1:80\", __meta_dockerswarm_node_address=\"192.0.2.1\", "
+        "__meta_dockerswarm_node_availability=\"active\", "
+        "__meta_dockerswarm_node_engine_version=\"28\", "
+        "__meta_dockerswarm_node_hostname=\"h\", __meta_dockerswarm_node_id=\"m\", "
+        "__meta_dockerswarm_node_manager_address=\"192.0.2.1:2377\", "
+        "__meta_dockerswarm_node_manager_leader=\"true\", "
+        "__meta_dockerswarm_node_manager_reachability=\"reachable\", "
+        "__meta_dockerswarm_node_role=\"manager\", "
+        "__meta_dockerswarm_node_status=\"ready\"}\n");
+    hand_end(&h);
+}
+
+static void services_are_targets_at_their_tcp_ports(void **state)
+{
+    struct hand h;
+    (void)state;
+    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: services}");
+    hand_reply(&h, "/v1.45/services", services);
+    hand_reply(&h, "/v1.45/networks", networks);
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.5:90\", "
+        "__meta_dockerswarm_service_endpoint_port_publish_mode=\"ingress\", "
+        "__meta_dockerswarm_service_id=\"s\", __meta_dockerswarm_service_mode=\"global\", "
+        "__meta_dockerswarm_service_name=\"web\", "
+        "__meta_dockerswarm_service_task_container_image=\"i\"}\n"
+        "{__address__=\"10.0.0.6:80\", __meta_dockerswarm_service_id=\"t\", "
+        "__meta_dockerswarm_service_mode=\"replicated\"}\n");
+    hand_end(&h);
+}
+
+static void tasks_are_targets_on_their_node_and_in_their_networks(void **state)
+{
+    struct hand h;
+    (void)state;
+    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: tasks}");
+    hand_reply(&h, "/v1.45/tasks", tasks);
+    hand_reply(&h, "/v1.45/networks", networks);
+    hand_reply(&h, "/v1.45/services", services);
+    hand_reply(&h, "/v1.45/nodes", nodes);
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.7:90\", __meta_dockerswarm_network_id=\"n\", "
+        "__meta_dockerswarm_network_ingress=\"false\", "
+        "__meta_dockerswarm_network_internal=\"true\", __meta_dockerswarm_network_label_k=\"v\", "
+        "__meta_dockerswarm_network_name=\"first\", __meta_dockerswarm_network_scope=\"local\", "
+        "__meta_dockerswarm_node_address=\"192.0.2.1\", "
+        "__meta_dockerswarm_node_availability=\"active\", "
+        "__meta_dockerswarm_node_hostname=\"h\", __meta_dockerswarm_node_id=\"m\", "
+        "__meta_dockerswarm_node_role=\"manager\", "
+        "__meta_dockerswarm_node_status=\"ready\", __meta_dockerswarm_service_id=\"s\", "
+        "__meta_dockerswarm_service_mode=\"global\", __meta_dockerswarm_service_name=\"web\", "
+        "__meta_dockerswarm_task_desired_state=\"running\", __meta_dockerswarm_task_id=\"j\", "
+        "__meta_dockerswarm_task_port_publish_mode=\"ingress\", "
+        "__meta_dockerswarm_task_slot=\"2\", "
+        "__meta_dockerswarm_task_state=\"starting\"}\n"
+        "{__address__=\"192.0.2.1:91\", __meta_dockerswarm_node_address=\"192.0.2.1\", "
+        "__meta_dockerswarm_node_availability=\"active\", __meta_dockerswarm_node_hostname=\"h\", "
+        "__meta_dockerswarm_node_id=\"m\", __meta_dockerswarm_node_role=\"manager\", "
+        "__meta_dockerswarm_node_status=\"ready\", "
+        "__meta_dockerswarm_service_id=\"s\", __meta_dockerswarm_service_mode=\"global\", "
+        "__meta_dockerswarm_service_name=\"web\", "
+        "__meta_dockerswarm_task_desired_state=\"running\", "
+        "__meta_dockerswarm_task_id=\"j\", __meta_dockerswarm_task_port_publish_mode=\"host\", "
+        "__meta_dockerswarm_task_slot=\"2\", __meta_dockerswarm_task_state=\"starting\"}\n");
+    hand_end(&h);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(containers_are_targets_in_their_first_network),
+        cmocka_unit_test(nodes_are_targets_at_the_configured_port),
+        cmocka_unit_test(services_are_targets_at_their_tcp_ports),
+        cmocka_unit_test(tasks_are_targets_on_their_node_and_in_their_networks),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,216 @@
+/* Registries of services. The targets are those that Prometheus 3.14 makes of the same answers. */
+#include "discovery/providers/registry.h"
+#include "unit/discovery/mechanism_fixture.h"
+
+#define JSON(...) #__VA_ARGS__
+
+static void consul_watches_the_services_that_have_the_tags(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &consul_kind, "{server: 'r:1', tags: [web], node_meta: {rack: a}}");
+    hand_start(&h);
+    hand_answer(&h, hand_take(&h, "http://r:1/v1/agent/self"), 200, "X-Consul-Index", "5",
+                str_c(JSON({ "Config" : { "Datacenter" : "dc1" } })));
+    hand_answer(&h, hand_take(&h, "http://r:1/v1/catalog/services"), 200, "X-Consul-Index", "5",
+                str_c(JSON({ "shop" : ["web"], "db" : ["sql"] })));
+    hand_answer(&h, hand_take(&h, "http://r:1/v1/health/service/shop"), 200, "X-Consul-Index", "5",
+                str_c(JSON([
+                    {
+                        "Node" : {
+                            "Node" : "n",
+                            "Address" : "10.0.0.1",
+                            "Meta" : { "rack" : "a" },
+                            "TaggedAddresses" : { "wan" : "192.0.2.1" }
+                        },
+                        "Service" : {
+                            "ID" : "s1",
+                            "Service" : "shop",
+                            "Port" : 80,
+                            "Tags" : [ "web", "x" ],
+                            "Meta" : { "v" : "1" }
+                        },
+                        "Checks" : [ { "Status" : "warning" }, { "Status" : "passing" } ]
+                    },
+                    {
+                        "Node" : { "Address" : "10.0.0.2" },
+                        "Service" : { "Address" : "fd00::2", "Port" : 81, "Tags" : ["web"] },
+                        "Checks" : [ { "CheckID" : "_node_maintenance", "Status" : "critical" } ]
+                    }
+                ])));
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.1:80\", __meta_consul_address=\"10.0.0.1\", "
+        "__meta_consul_dc=\"dc1\", "
+        "__meta_consul_health=\"warning\", __meta_consul_metadata_rack=\"a\", "
+        "__meta_consul_node=\"n\", "
+        "__meta_consul_service=\"shop\", __meta_consul_service_id=\"s1\", "
+        "__meta_consul_service_metadata_v=\"1\", "
+        "__meta_consul_service_port=\"80\", __meta_consul_tagged_address_wan=\"192.0.2.1\", "
+        "__meta_consul_tags=\",web,x,\"}\n"
+        "{__address__=\"[fd00::2]:81\", __meta_consul_address=\"10.0.0.2\", "
+        "__meta_consul_dc=\"dc1\", "
+        "__meta_consul_health=\"maintenance\", __meta_consul_service=\"shop\", "
+        "__meta_consul_service_address=\"fd00::2\", "
+        "__meta_consul_service_port=\"81\", __meta_consul_tags=\",web,\"}\n");
+    assert_null(h.m->asks);
+    hand_wake(&h);
+    hand_answer(
+        &h,
+        hand_take(&h, "/v1/health/service/shop?stale=&index=5&node-meta=rack%3Aa&tag=web&wait="),
+        200, "X-Consul-Index", "5", STR_EMPTY);
+    assert_string_not_equal(hand_targets(&h), "");
+    hand_answer(&h, hand_take(&h, "/v1/catalog/services?stale=&index=5&"), 200, "X-Consul-Index",
+                "6", STR("{}"));
+    assert_string_equal(hand_targets(&h), "");
+    hand_end(&h);
+}
+
+static void nomad_is_asked_for_each_service(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &nomad_kind, "{server: 'http://r:1'}");
+    hand_start(&h);
+    hand_reply(&h, "http://r:1/v1/services",
+               JSON([ { "Namespace" : "default", "Services" : [ { "ServiceName" : "shop" } ] } ]));
+    hand_reply(&h, "http://r:1/v1/service/shop", JSON([ {
+        "ID" : "s1",
+        "ServiceName" : "shop",
+        "Namespace" : "default",
+        "NodeID" : "n",
+        "Datacenter" : "dc1",
+        "Address" : "10.0.0.1",
+        "Port" : 80,
+        "Tags" : [ "a", "b" ]
+    } ]));
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"10.0.0.1:80\", __meta_nomad_address=\"10.0.0.1\", __meta_nomad_dc=\"dc1\", "
+        "__meta_nomad_namespace=\"default\", __meta_nomad_node_id=\"n\", "
+        "__meta_nomad_service=\"shop\", "
+        "__meta_nomad_service_address=\"10.0.0.1\", __meta_nomad_service_id=\"s1\", "
+        "__meta_nomad_service_port=\"80\", "
+        "__meta_nomad_tags=\",a,b,\"}\n");
+    hand_end(&h);
+}
+
+static void eureka_has_a_target_for_each_instance(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &eureka_kind, "{server: 'http://r:1/eureka'}");
+    hand_start(&h);
+    hand_reply(&h, "http://r:1/eureka/apps",
+               "<applications><application><name>SHOP</name><instance><instanceId>s1</"
+               "instanceId><hostName>h</hostName>"
+               "<ipAddr>10.0.0.1</ipAddr><status>UP</status><port "
+               "enabled='true'>8080</port><securePort enabled='false'>443</securePort>"
+               "<dataCenterInfo><name>Own</name><metadata><zone>a</zone></metadata></"
+               "dataCenterInfo><metadata><v.x>1</v.x></metadata>"
+               "</instance></application></applications>");
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"h:8080\", __meta_eureka_app_instance_country_id=\"0\", "
+        "__meta_eureka_app_instance_datacenterinfo_metadata_zone=\"a\", "
+        "__meta_eureka_app_instance_datacenterinfo_name=\"Own\", "
+        "__meta_eureka_app_instance_hostname=\"h\", __meta_eureka_app_instance_id=\"s1\", "
+        "__meta_eureka_app_instance_ip_addr=\"10.0.0.1\", "
+        "__meta_eureka_app_instance_metadata_v_x=\"1\", "
+        "__meta_eureka_app_instance_port=\"8080\", "
+        "__meta_eureka_app_instance_port_enabled=\"true\", "
+        "__meta_eureka_app_instance_secure_port=\"443\", "
+        "__meta_eureka_app_instance_secure_port_enabled=\"false\", "
+        "__meta_eureka_app_instance_status=\"UP\", __meta_eureka_app_name=\"SHOP\", "
+        "instance=\"s1\"}\n");
+    hand_end(&h);
+}
+
+static void marathon_has_three_places_for_ports(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &marathon_kind, "{servers: ['http://r:1']}");
+    hand_start(&h);
+    hand_reply(&h, "http://r:1/v2/apps", JSON({
+        "apps" : [
+            {
+                "id" : "/mapped",
+                "labels" : { "k" : "v" },
+                "tasks" : [ { "id" : "t1", "host" : "h", "ports" : [31000] } ],
+                "container" : {
+                    "docker" : { "image" : "i" },
+                    "portMappings" :
+                        [ { "containerPort" : 80, "hostPort" : 0, "labels" : { "p" : "q" } } ]
+                }
+            },
+            {
+                "id" : "/inside",
+                "networks" : [ { "mode" : "container" } ],
+                "container" : { "portMappings" : [ { "containerPort" : 81 } ] },
+                "tasks" : [
+                    { "id" : "t2", "host" : "h", "ipAddresses" : [ { "ipAddress" :
+                                                                         "10.0.0.2" } ] }
+                ]
+            },
+            { "id" : "/plain", "tasks" : [ { "id" : "t3", "host" : "h", "ports" : [82] } ] }
+        ]
+    }));
+    assert_string_equal(hand_targets(&h),
+                        "{__address__=\"10.0.0.2:81\", __meta_marathon_app=\"/inside\", "
+                        "__meta_marathon_port_index=\"0\", "
+                        "__meta_marathon_task=\"t2\"}\n"
+                        "{__address__=\"h:31000\", __meta_marathon_app=\"/mapped\", "
+                        "__meta_marathon_app_label_k=\"v\", "
+                        "__meta_marathon_image=\"i\", __meta_marathon_port_index=\"0\", "
+                        "__meta_marathon_port_mapping_label_p=\"q\", "
+                        "__meta_marathon_task=\"t1\"}\n"
+                        "{__address__=\"h:82\", __meta_marathon_app=\"/plain\", "
+                        "__meta_marathon_port_index=\"0\", __meta_marathon_task=\"t3\"}\n");
+    hand_end(&h);
+}
+
+static void puppetdb_gives_parameters_if_asked(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &puppetdb_kind,
+               "{url: 'http://r:1', query: 'resources {}', include_parameters: true}");
+    hand_start(&h);
+    hand_reply(&h, "http://r:1/pdb/query/v4", JSON([ {
+        "certname" : "h",
+        "resource" : "r",
+        "type" : "Class",
+        "title" : "Shop",
+        "exported" : false,
+        "tags" : [ "a", "b" ],
+        "file" : "f.pp",
+        "environment" : "e",
+        "parameters" :
+            { "s" : "x", "on" : true, "n" : 1.5, "list" : [ "y", "z" ], "map" : { "k" : "v" } }
+    } ]));
+    assert_string_equal(
+        hand_targets(&h),
+        "{__address__=\"h:80\", __meta_puppetdb_certname=\"h\", __meta_puppetdb_environment=\"e\", "
+        "__meta_puppetdb_exported=\"false\", __meta_puppetdb_file=\"f.pp\", "
+        "__meta_puppetdb_parameter_list=\"y,z\", "
+        "__meta_puppetdb_parameter_map_k=\"v\", __meta_puppetdb_parameter_n=\"1.5\", "
+        "__meta_puppetdb_parameter_on=\"true\", "
+        "__meta_puppetdb_parameter_s=\"x\", __meta_puppetdb_query=\"resources {}\", "
+        "__meta_puppetdb_resource=\"r\", "
+        "__meta_puppetdb_tags=\",a,b,\", __meta_puppetdb_title=\"Shop\", "
+        "__meta_puppetdb_type=\"Class\"}\n");
+    hand_end(&h);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(consul_watches_the_services_that_have_the_tags),
+        cmocka_unit_test(nomad_is_asked_for_each_service),
+        cmocka_unit_test(eureka_has_a_target_for_each_instance),
+        cmocka_unit_test(marathon_has_three_places_for_ports),
+        cmocka_unit_test(puppetdb_gives_parameters_if_asked),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,197 @@
+/* What only a flush finds out, as the history has it. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "lib/alert_fixture.h"
+
+enum { HOUR_MS = 3600000 };
+
+struct world {
+    struct alert_world w;
+    struct history *history;
+    int64_t seen_ms; /* events until then have been looked at */
+};
+
+static struct alert_world *begin(struct world *f)
+{
+    *f = (struct world){ .history = history_new(0), .seen_ms = -1 };
+    alert_world_init(&f->w, 1);
+    dispatch_set_history(f->w.d, f->history);
+    alert_world_configure(
+        &f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: "
+               "[m=1], mute_time_intervals: [always]}]}\n"
+               "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
+               "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n"
+               "inhibit_rules: [{source_matchers: [s=1], target_matchers: [t=1]}]\n");
+    return &f->w;
+}
+
+static void end(struct world *f)
+{
+    alert_world_deinit(&f->w);
+    history_free(f->history);
+}
+
+/* What is added within so many ms, oldest first: "second kind who seconds text;". */
+static const char *found(struct world *f, int64_t ms)
+{
+    static const char *const kinds[HISTORY_KINDS] = {
+        [HISTORY_FIRING] = "firing", [HISTORY_RESOLVED] = "resolved", [HISTORY_MUTED] = "muted"
+    };
+    struct arena *a = &f->w.arena;
+    struct history_event e;
+    const char *text = "";
+    alert_world_run(&f->w, ms);
+    struct history_view *v = history_view(f->history);
+    while (history_view_next(v, a, &e) && (e.at -= ALERT_WORLD_EPOCH * 1000LL) > f->seen_ms)
+        text = e.kind == HISTORY_DUE
+                   ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000),
+                                  STR_ARG(e.group), STR_ARG(e.receiver), (int)e.count, text, 0)
+                         .p
+                   : arena_printf(a, "%d %s %.*s %.0f%s%.*s;%s%c", (int)(e.at / 1000),
+                                  kinds[e.kind], STR_ARG(labels_get(e.labels, STR("n"))), e.seconds,
+                                  e.text.n ? " " : "", STR_ARG(e.text), text, 0)
+                         .p;
+    history_view_free(v);
+    f->seen_ms = f->w.now.ms - ALERT_WORLD_START;
+    return text;
+}
+
+static void a_group_is_told_as_due_only_when_it_has_gained_alerts(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post_at(w, "n=a", -3000, HOUR_MS);
+    assert_string_equal(found(&f, 50000), "10 firing a 13;10 due {}:{} r 1;");
+    alert_world_post(w, "n=b", HOUR_MS);
+    alert_world_post(w, "n=over", 0);
+    assert_string_equal(found(&f, 60000), "70 firing b 20;70 due {}:{} r 3;");
+    alert_world_configure(w, "route: {receiver: r}\nreceivers: [{name: r}]\n");
+    assert_string_equal(found(&f, 60000), "");
+    end(&f);
+}
+
+static void an_end_more_than_a_second_after_the_last_word_was_nobodys(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post(w, "n=a", HOUR_MS);
+    alert_world_post(w, "n=b", HOUR_MS);
+    found(&f, 20000);
+    alert_world_post_at(w, "n=a", -20000, 0);
+    alert_world_post_at(w, "n=b", -20000, 0);
+    alert_world_post(w, "n=a", 1000);
+    alert_world_post(w, "n=b", 1001);
+    assert_string_equal(found(&f, 60000),
+                        "40 resolved a 19;40 resolved b 19 because no sender repeated it;");
+    end(&f);
+}
+
+static void an_alert_that_is_back_after_it_ran_out_fires_again(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post(w, "n=a", HOUR_MS);
+    found(&f, 20000);
+    history_add_alert(f.history, alert_world_slot(w, "n=a")->fp,
+                      &(struct history_event){ .kind = HISTORY_RESOLVED });
+    assert_string_equal(found(&f, 60000), "40 firing a 0;");
+    end(&f);
+}
+
+static void what_mutes_an_alert_is_told_once(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post(w, "n=a", HOUR_MS);
+    alert_world_post(w, "n=b,t=1", HOUR_MS);
+    alert_world_post(w, "n=c,s=1", HOUR_MS);
+    struct str id = alert_world_silence(w, "n=a", 4000, HOUR_MS);
+    alert_world_run(w, 10000);
+    f.seen_ms = 10000;
+    assert_string_equal(
+        found(&f, 60000),
+        arena_printf(&w->arena,
+                     "10 muted a 6 by silence %.*s of me;10 muted b 10 by an inhibition rule, "
+                     "because of {n=\"c\", s=\"1\"};%c",
+                     STR_ARG(id), 0)
+            .p);
+    alert_world_post(w, "n=d,m=1", HOUR_MS);
+    assert_string_equal(found(&f, 60000), "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 "
+                                          "for r by the time interval always;");
+    end(&f);
+}
+
+static void a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    for (int i = 0; i <= 1000; i++)
+        alert_world_post(w, arena_printf(&w->arena, "m=1,n=%04d%c", i, 0).p, HOUR_MS);
+    alert_world_run(w, 10000);
+    f.seen_ms = 10000;
+    assert_string_equal(found(&f, 60000), "40 muted 1000 40 for r by the time interval always;");
+    end(&f);
+}
+
+static void an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    const struct str ids[] = { alert_world_silence(w, "n=a", 0, HOUR_MS),
+                               alert_world_silence(w, "n=a", 0, HOUR_MS) };
+    alert_world_post_at(w, "n=a", -HOUR_MS, HOUR_MS);
+    assert_string_equal(
+        found(&f, 0),
+        arena_printf(&w->arena,
+                     "0 firing a 3600;0 due {}:{} r 1;0 muted a 0 by silence %.*s of me;",
+                     STR_ARG(ids[str_cmp(ids[0], ids[1]) > 0]))
+            .p);
+    end(&f);
+}
+
+static void an_alert_that_is_over_is_not_told_as_muted(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post(w, "n=a,m=1", 0);
+    assert_string_equal(found(&f, 60000), "10 due {}/{m=\"1\"}:{} r 1;");
+    end(&f);
+}
+
+static void an_alert_that_is_only_held_is_not_told_as_back(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    const struct wire_time alive = alert_world_wall(w);
+    alert_world_post(w, "n=a", 10000);
+    alert_store_restored(w->alerts, alive, alert_world_at(w, 10000));
+    assert_string_equal(found(&f, 10000), "10 due {}:{} r 1;"); /* at the very instant of its end */
+    end(&f);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_group_is_told_as_due_only_when_it_has_gained_alerts),
+        cmocka_unit_test(an_end_more_than_a_second_after_the_last_word_was_nobodys),
+        cmocka_unit_test(an_alert_that_is_back_after_it_ran_out_fires_again),
+        cmocka_unit_test(what_mutes_an_alert_is_told_once),
+        cmocka_unit_test(a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest),
+        cmocka_unit_test(an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences),
+        cmocka_unit_test(an_alert_that_is_over_is_not_told_as_muted),
+        cmocka_unit_test(an_alert_that_is_only_held_is_not_told_as_back),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,279 @@
+/* Events are what Alertmanager's readers know: names, shapes, what is left out. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "dispatch/notify/events.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static const struct wire_time now = { 1766592000, 500000000 };
+
+static struct alert *make(const char *name, struct arena *a)
+{
+    struct label *v = arena_alloc_array(a, 1, sizeof *v),
+                 *notes = arena_alloc_array(a, 1, sizeof *notes);
+    v[0] = (struct label){ STR("alertname"), str_c(name) };
+    notes[0] = (struct label){ STR("summary"), STR("a<b") };
+    const struct alert_spec spec = { .labels = { v, 1 },
+                                     .annotations = { notes, 1 },
+                                     .starts_at = { 1766591990, 0 } };
+    return alert_new(NULL, &spec);
+}
+
+static void expect(struct event_lines *ev, enum event_type type, const char *json)
+{
+    struct str rest = buf_view(&ev->lines), got;
+    enum event_type t;
+    assert_true(events_take(&rest, &t, &got));
+    assert_int_equal(t, type);
+    char *text = strndup(got.p, got.n);
+    assert_string_equal(text, json);
+    free(text);
+    assert_false(events_take(&rest, &t, &got));
+    buf_reset(&ev->lines);
+}
+
+static void an_alert_is_told_as_its_readers_know_it(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct alert *told = make("Told", &a);
+    struct event_lines ev = { .instance = STR("vm"), .position = 2 };
+    events_alert_created(&ev, now, told, (struct wire_time){ 1766592300, 0 });
+    expect(
+        &ev, EVENT_ALERT_CREATED,
+        "{\"@timestamp\":\"2025-12-24T16:00:00.5Z\",\"instance\":\"vm\",\"data\":{\"alertCreated\":"
+        "{\"alert\":{"
+        "\"fingerprint\":\"8947781004636134895\",\"name\":\"Told\",\"labels\":{\"labels\":[{"
+        "\"key\":\"alertname\",\"value\":"
+        "\"Told\"}]},\"annotations\":{\"labels\":[{\"key\":\"summary\",\"value\":\"a<b\"}]},"
+        "\"startsAt\":"
+        "\"2025-12-24T15:59:50Z\",\"endsAt\":\"2025-12-24T16:05:00Z\"}}},\"clusterPosition\":2}");
+    const struct event_group g = { .key = STR("{}:{alertname=\"Told\"}"),
+                                   .receiver = STR("pager") };
+    events_alert_resolved(&ev, now, &g, told, now);
+    struct str rest = buf_view(&ev.lines), json;
+    enum event_type type;
+    assert_true(events_take(&rest, &type, &json));
+    assert_true(str_find(json, STR("\"hash\":\"12344469625721464450\"")) != STR_NPOS);
+    assert_true(str_find(json, STR("\"resolved\":true")) != STR_NPOS);
+    assert_true(
+        str_find(json,
+                 STR("\"groupId\":"
+                     "\"e05cd2579182c3a1187fcf259460349d6bdb22c017736af969d65c36a6655d0f\"")) !=
+        STR_NPOS);
+    alert_release(told);
+    buf_deinit(&ev.lines);
+    arena_deinit(&a);
+}
+
+static void nothing_is_written_for_nobody(void **state)
+{
+    (void)state;
+    events_shutdown(NULL, now);
+    events_alert_created(NULL, now, NULL, now);
+    events_alert_grouped(NULL, now, NULL, NULL, now);
+    events_alert_resolved(NULL, now, NULL, NULL, now);
+    events_silence(NULL, now, NULL, false);
+    events_startup(NULL, now, STR_EMPTY, STR_EMPTY);
+    events_notification(NULL, now, NULL);
+    events_silence_muted(NULL, now, NULL, NULL);
+    events_inhibition_muted(NULL, now, NULL, NULL, 0);
+    struct event_lines ev = { .instance = STR("vm") };
+    events_shutdown(&ev, now);
+    expect(&ev, EVENT_SHUTDOWN,
+           "{\"@timestamp\":\"2025-12-24T16:00:00.5Z\",\"instance\":\"vm\",\"data\":{"
+           "\"alertmanagerShutdownEvent\":{}}}");
+    buf_deinit(&ev.lines);
+}
+
+/* ---- Every kind, with ' for " ---- */
+
+#define BARE_LABELS                                                                                \
+    "'labels':{'labels':[{'key':'alertname','value':'Told'},{'key':'b','value':'c'}]}"
+#define STARTS    "'annotations':{},'startsAt':'2025-12-24T15:59:50Z'"
+#define NOW       "'2025-12-24T16:00:00.5Z'"
+#define DETAILS   "{'hash':'9','details':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS
+#define MUTED     "'mutedAlert':{" BARE_LABELS ",'fingerprint':'7'}"
+#define EQUAL     "{'type':'TYPE_EQUAL','name':'a','pattern':'1','rendered':'a=\\'1\\''}"
+#define NOT_EQUAL "{'type':'TYPE_NOT_EQUAL','name':'b','rendered':'b!=\\'\\''}"
+#define REGEXES                                                                                    \
+    "{'type':'TYPE_REGEXP','name':'c','pattern':'x','rendered':'c=~\\'x\\''},{'type':'TYPE_NOT_"   \
+    "REGEXP','name':'d','"                                                                         \
+    "pattern':'y','rendered':'d!~\\'y\\''}"
+#define GROUP_ID                                                                                   \
+    "'groupId':'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'" /* SHA-256 of abc */
+#define BARE_GROUP "'groupInfo':{'groupKey':'abc','groupLabels':{}," GROUP_ID "}"
+
+static const struct label two[] = { { STR_INIT("alertname"), STR_INIT("Told") },
+                                    { STR_INIT("b"), STR_INIT("c") } };
+static struct matcher four[] = { { MATCH_EQ, STR_INIT("a"), STR_INIT("1"), NULL },
+                                 { MATCH_NE, STR_INIT("b"), STR_INIT(""), NULL },
+                                 { MATCH_RE, STR_INIT("c"), STR_INIT("x"), NULL },
+                                 { MATCH_NRE, STR_INIT("d"), STR_INIT("y"), NULL } };
+
+static struct alert *bare_alert(void)
+{
+    struct alert *a = alert_new(
+        NULL, &(struct alert_spec){ .labels = { two, 2 }, .starts_at = { 1766591990, 0 } });
+    a->fp = 7;
+    a->nflog_hash = 9;
+    return a;
+}
+
+static void expect_data(struct event_lines *ev, enum event_type type, const char *data)
+{
+    struct buf json = { 0 };
+    buf_printf(&json, "{'@timestamp':" NOW ",'data':{%s}}", data);
+    for (size_t i = 0; i < json.n; i++)
+        json.p[i] = json.p[i] == '\'' ? '"' : json.p[i];
+    expect(ev, type, json.p);
+    buf_deinit(&json);
+}
+
+static void an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves(void **state)
+{
+    (void)state;
+    struct event_lines ev = { 0 };
+    struct alert *a = bare_alert();
+    const struct wire_time later = { 1766592001, 0 };
+    const struct event_group bare = { .key = STR("abc"), .matchers = &(struct matchers){ 0 } };
+    events_alert_created(&ev, now, a, now);
+    expect_data(&ev, EVENT_ALERT_CREATED,
+                "'alertCreated':{'alert':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS
+                ",'endsAt':" NOW ",'resolved':true}}");
+    events_alert_grouped(&ev, now, &bare, a, now);
+    expect_data(&ev, EVENT_ALERT_GROUPED,
+                "'alertGrouped':{'alert':" DETAILS ",'endsAt':" NOW ",'resolved':true}}," BARE_GROUP
+                "}");
+    events_alert_resolved(&ev, now, &bare, a, later);
+    expect_data(&ev, EVENT_ALERT_RESOLVED,
+                "'alertResolved':{'alert':" DETAILS
+                ",'endsAt':'2025-12-24T16:00:01Z','resolved':true}}," BARE_GROUP "}");
+    events_alert_grouped(&ev, now,
+                         &(struct event_group){
+                             STR("abc"), STR("r"), { two + 1, 1 }, &(struct matchers){ four, 4 } },
+                         a, later);
+    expect_data(
+        &ev, EVENT_ALERT_GROUPED,
+        "'alertGrouped':{'alert':" DETAILS
+        ",'endsAt':'2025-12-24T16:00:01Z'}},'groupInfo':{'groupKey':'abc','groupLabels':{'labels':["
+        "{'key':'b','value':'c'}]}," GROUP_ID ",'receiverName':'r','matchers':[" EQUAL "," NOT_EQUAL
+        "," REGEXES "]}}");
+    alert_release(a);
+    buf_deinit(&ev.lines);
+}
+
+static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **state)
+{
+    (void)state;
+    static const char *const reasons[] = { [NOTIFY_REASON_FIRST] = "FIRST_NOTIFICATION",
+                                           [NOTIFY_REASON_NEW_ALERTS] = "NEW_ALERTS_IN_GROUP",
+                                           [NOTIFY_REASON_ALL_RESOLVED] = "ALL_ALERTS_RESOLVED",
+                                           [NOTIFY_REASON_SOME_RESOLVED] = "NEW_RESOLVED_ALERTS",
+                                           [NOTIFY_REASON_REPEAT] = "REPEAT_INTERVAL_ELAPSED" };
+    static const uint64_t hashes[] = { 1, 2, 3, UINT64_MAX };
+    struct event_lines ev = { 0 };
+    struct buf want = { 0 };
+    struct alert *a = bare_alert();
+    struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false },
+                                                                       { a, now, true } },
+                              .alerts_count = 2 };
+    struct event_told told = {
+        { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1
+    };
+    events_notification(&ev, now, &told);
+    expect_data(
+        &ev, EVENT_NOTIFICATION,
+        "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}," DETAILS
+        ",'endsAt':" NOW ",'resolved':true}}],"
+        "'firingAlerts':[{'hash':'1'},{'hash':'2'}],'resolvedAlerts':[{'hash':'3'}],'mutedAlerts':["
+        "{'hash':'"
+        "18446744073709551615'}]," BARE_GROUP
+        ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
+    told = (struct event_told){
+        .group = told.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack"
+    };
+    for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
+         n.reason++, buf_reset(&want)) {
+        events_notification(&ev, now, &told);
+        buf_printf(
+            &want,
+            "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}]," BARE_GROUP
+            ",'repeatInterval':'3600s','reason':'NOTIFY_REASON_%s','integration':{'name':'slack'}}",
+            reasons[n.reason]);
+        expect_data(&ev, EVENT_NOTIFICATION, want.p);
+    }
+    alert_release(a);
+    buf_deinit(&want);
+    buf_deinit(&ev.lines);
+}
+
+static void silences_and_rules_are_told_with_their_matchers(void **state)
+{
+    (void)state;
+#define TIMES                                                                                      \
+    "'startsAt':'1970-01-01T00:00:01Z','endsAt':'1970-01-01T00:00:02Z','updatedAt':'1970-01-"      \
+    "01T00:00:03Z'"
+#define PLAIN                                                                                      \
+    "'silence':{'id':'i','matchers':[" EQUAL "]," TIMES ",'matcherSets':[{'matchers':[" EQUAL "]}" \
+    "]}"
+    struct event_lines ev = { 0 };
+    struct alert *a = bare_alert();
+    const struct matchers sets[] = { { four, 1 }, { four + 1, 1 } };
+    struct silence s = { .id = STR("i"),
+                         .sets = sets,
+                         .sets_count = 1,
+                         .starts_at = { 1, 0 },
+                         .ends_at = { 2, 0 },
+                         .updated_at = { 3, 0 } };
+    events_silence(&ev, now, &s, false);
+    expect_data(&ev, EVENT_SILENCE_CREATED, "'silenceCreated':{" PLAIN "}");
+    events_silence_muted(&ev, now, &s, a);
+    expect_data(&ev, EVENT_SILENCE_MUTED, "'silenceMutedAlert':{" PLAIN "," MUTED "}");
+    s.sets_count = 2;
+    s.annotations = (struct labels){ two, 2 };
+    s.created_by = STR("me");
+    s.comment = STR("why");
+    events_silence(&ev, now, &s, true);
+    expect_data(&ev, EVENT_SILENCE_UPDATED,
+                "'silenceUpdated':{'silence':{'id':'i','matchers':[" EQUAL
+                "],'annotations':{'labels':[{'key':'alertname','value':'Told'},"
+                "{'key':'b','value':'c'}]}," TIMES
+                ",'createdBy':'me','comment':'why','matcherSets':[{'matchers':[" EQUAL
+                "]},{'matchers':[" NOT_EQUAL "]}]}}");
+    events_inhibition_muted(&ev, now,
+                            &(struct inhibit_rule){ STR("n"), sets[0], sets[1],
+                                                    (struct str[]){ STR("x"), STR("y") }, 2 },
+                            a, 5);
+    expect_data(&ev, EVENT_INHIBITION_MUTED,
+                "'inhibitionMutedAlert':{'inhibitRules':[{'sourceMatchers':[" EQUAL
+                "],'targetMatchers':[" NOT_EQUAL "],"
+                "'equalLabels':['x','y'],'name':'n'}]," MUTED ",'inhibitingFingerprints':['5']}");
+    events_inhibition_muted(&ev, now, &(struct inhibit_rule){ 0 }, a, 5);
+    expect_data(&ev, EVENT_INHIBITION_MUTED,
+                "'inhibitionMutedAlert':{'inhibitRules':[{}]," MUTED
+                ",'inhibitingFingerprints':['5']}");
+    events_startup(&ev, now, STR("1.0"), STR("gcc"));
+    expect_data(&ev, EVENT_STARTUP,
+                "'alertmanagerStartupEvent':{'version':'1.0','buildContext':'gcc'}");
+    alert_release(a);
+    buf_deinit(&ev.lines);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_alert_is_told_as_its_readers_know_it),
+        cmocka_unit_test(nothing_is_written_for_nobody),
+        cmocka_unit_test(an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves),
+        cmocka_unit_test(a_notification_has_its_alerts_their_hashes_and_its_reason),
+        cmocka_unit_test(silences_and_rules_are_told_with_their_matchers),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,3413 @@
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/mem.h"
+#include "dispatch/notify/notifier_int.h"
+#include "dispatch/notify/receivers_config.h"
+#include "silence/ack.h"
+
+#include <stdio.h>
+
+/* A notifier over real stores; receivers "r" with up to three integrations. The test plays the sender. */
+struct world {
+    struct alert_store *alerts;
+    struct silence_store *silences;
+    struct silencer *silencer;
+    struct inhibitor *inhibitor;
+    struct nflog *log;
+    struct rng rng;
+    struct notifier *nt;
+    struct notify_out out;
+    struct notify_integration integrations[3];
+    struct notify_receiver receiver;
+    struct notify_receivers receivers;
+    mono_ms now;
+    struct str group_key; /* of the next flushes */
+    struct notify_attempt attempts[64];
+    size_t attempts_count, claims, cancels, withdrawals, records, records_again;
+    struct claim_message last_claim;
+    bool last_claim_alone; /* was for one member */
+    enum notify_notice_kind notices[16];
+    size_t notices_count;
+    char error[512];
+    int64_t timeout_ms; /* of the next flushes */
+    struct buf trace; /* effects: "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark() */
+    mono_ms marked, traced;
+};
+
+static const struct claim_member abc[] = { { STR_INIT("a"), true, false },
+                                           { STR_INIT("b"), true, false },
+                                           { STR_INIT("c"), true, false } };
+
+static struct wire_time wall(const struct world *w)
+{
+    return wire_time_add_ms((struct wire_time){ 1767225600, 0 }, w->now.ms);
+}
+
+static void peers(struct world *w, size_t n, size_t self, bool settled)
+{
+    struct claim_members m = { abc, n, self };
+    notifier_set_peers(w->nt, w->now, &m, settled);
+    w->now = mono_add(w->now, 500); /* a new order of the line has been looked at */
+}
+
+static void begin_with(struct world *w, size_t integrations, struct notify_options no)
+{
+    *w = (struct world){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
+    struct alert_store_options ao = { 0 };
+    struct silence_options so = { .retention_ms = 3600 * 1000 };
+    w->alerts = alert_store_new(&ao);
+    w->silences = silence_store_new(&so);
+    w->silencer = silencer_new(w->silences, w->alerts);
+    w->inhibitor = inhibitor_new(NULL, 0, w->alerts);
+    w->log = nflog_new(120 * 3600 * 1000LL);
+    rng_seed(&w->rng, 1);
+    w->nt = notifier_new(&no, w->alerts, w->silencer, w->log, &w->rng);
+    notify_out_init(&w->out);
+    w->integrations[0] =
+        (struct notify_integration){ .name = "webhook", .idx = 0, .send_resolved = true };
+    w->integrations[1] =
+        (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
+    w->integrations[2] =
+        (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
+    w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations };
+    w->receivers =
+        (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
+    atomic_init(&w->receivers.refs, 1);
+    peers(w, 1, 0, true);
+}
+
+static void begin(struct world *w, size_t integrations)
+{
+    begin_with(w, integrations, (struct notify_options){ .peer_timeout_ms = 15000 });
+}
+
+static void drop_attempts(struct world *w)
+{
+    for (size_t i = 0; i < w->attempts_count; i++) {
+        notification_release(w->attempts[i].n);
+        notify_receivers_release(w->attempts[i].receivers);
+    }
+    w->attempts_count = 0;
+}
+
+static void end(struct world *w)
+{
+    drop_attempts(w);
+    notifier_free(w->nt);
+    inhibitor_free(w->inhibitor);
+    silencer_free(w->silencer);
+    silence_store_free(w->silences);
+    nflog_free(w->log);
+    alert_store_free(w->alerts);
+    notify_out_deinit(&w->out);
+    buf_deinit(&w->trace);
+    assert_int_equal(atomic_load(&w->receivers.refs), 1);
+}
+
+static void mark(struct world *w)
+{
+    w->marked = w->now;
+    buf_reset(&w->trace);
+}
+
+#define EXPECT(w, text) (assert_string_equal(buf_view(&(w)->trace).p, text), buf_reset(&(w)->trace))
+
+static void trace(struct world *w, const struct notify_effect *e)
+{
+    static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
+    static const char *const notices[] = { "failed",  "cancelled", "retry",
+                                           "refused", "recovered", "sent",
+                                           "",        "hangs",     "answers again" };
+    static const char *const others[] = { [NOTIFY_CANCEL] = "cancel",
+                                          [NOTIFY_WITHDRAW] = "withdraw",
+                                          [NOTIFY_RECORD] = "record",
+                                          [NOTIFY_RECORD_AGAIN] = "record again" };
+    if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
+        return;
+    const bool first = w->trace.n == 0;
+    buf_c(&w->trace, first ? "" : "; ");
+    if (first || w->traced.ms != w->now.ms)
+        buf_printf(&w->trace, "@%lld ", (long long)(w->now.ms - w->marked.ms));
+    w->traced = w->now;
+    if (e->kind == NOTIFY_ATTEMPT)
+        buf_printf(&w->trace, "attempt %u", e->attempt.number);
+    else if (e->kind == NOTIFY_CLAIM)
+        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial,
+                   e->to.n ? " to " : "", STR_ARG(e->to));
+    else
+        buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
+    if (e->claim.wait_ms)
+        buf_printf(&w->trace, " for %u", e->claim.wait_ms);
+}
+
+static void take_effects(struct world *w)
+{
+    for (size_t i = 0; i < w->out.n; i++) {
+        const struct notify_effect *e = &w->out.v[i];
+        trace(w, e);
+        switch (e->kind) {
+        case NOTIFY_ATTEMPT:
+            w->attempts[w->attempts_count++] = e->attempt;
+            break;
+        case NOTIFY_CANCEL:
+            w->cancels++;
+            break;
+        case NOTIFY_WITHDRAW:
+            w->withdrawals++;
+            break;
+        case NOTIFY_HEAR:
+            break;
+        case NOTIFY_RECORD:
+            w->records++;
+            break;
+        case NOTIFY_RECORD_AGAIN:
+            w->records_again++;
+            break;
+        case NOTIFY_CLAIM:
+            w->claims++;
+            w->last_claim = e->claim;
+            w->last_claim.holder = STR_EMPTY; /* lives as long as the effects */
+            w->last_claim_alone = e->to.n > 0;
+            break;
+        case NOTIFY_NOTICE:
+            if (e->notice.kind == NOTIFY_NOTICE_FLUSHING)
+                break;
+            w->notices[w->notices_count++ % 16] = e->notice.kind;
+            if (e->notice.err.n)
+                (void)snprintf(w->error, sizeof w->error, "%.*s", STR_ARG(e->notice.err));
+            break;
+        }
+    }
+    notify_out_reset(&w->out);
+}
+
+static void step(struct world *w)
+{
+    notifier_step(w->nt, w->now, wall(w), 1000, &w->out);
+    take_effects(w);
+}
+
+static void advance(struct world *w, int64_t ms)
+{
+    mono_ms until = mono_add(w->now, ms);
+    for (;;) {
+        mono_ms next = notifier_deadline(w->nt);
+        if (mono_before(until, next))
+            break;
+        if (mono_before(w->now, next))
+            w->now = next;
+        step(w);
+    }
+    w->now = until;
+}
+
+static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms)
+{
+    struct label l[] = { { STR("alertname"), str_c(name) } };
+    struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = wire_time_add_ms(wall(w), -1000),
+                               .ends_at = wire_time_add_ms(wall(w), ends_ms),
+                               .updated_at = wall(w) };
+    struct alert_slot *s;
+    alert_store_put(w->alerts, wall(w), &spec, &s);
+    return s;
+}
+
+static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n,
+                                        const struct notify_window *mute,
+                                        const struct notify_window *active)
+{
+    struct notify_flush_spec spec = {
+        .owner = w,
+        .receivers = &w->receivers,
+        .group_key = w->group_key,
+        .repeat_interval_ms = 3600 * 1000,
+        .timeout_ms = w->timeout_ms,
+        .tick = wall(w),
+        .taken = wall(w),
+        .inhibitor = w->inhibitor,
+        .mute = mute,
+        .mute_count = mute != NULL,
+        .active = active,
+        .active_count = active != NULL,
+    };
+    struct notify_alert *alerts = mem_alloc_array(n, sizeof *alerts);
+    for (size_t i = 0; i < n; i++) {
+        alert_slot_retain(v[i]);
+        alerts[i] =
+            (struct notify_alert){ v[i], v[i]->updated_at, alert_slot_state(v[i], wall(w)), false };
+    }
+    return notifier_flush(w->nt, w->now, &spec, alerts, n);
+}
+
+static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n,
+                                       const struct notify_window *mute,
+                                       const struct notify_window *active)
+{
+    struct notify_flush *f = start_flush(w, v, n, mute, active);
+    step(w);
+    return f;
+}
+
+static struct notify_flush *flush(struct world *w, struct alert_slot *s)
+{
+    return flush_with(w, &s, 1, NULL, NULL);
+}
+
+static void answer_because(struct world *w, size_t attempt, enum send_verdict verdict,
+                           enum send_reason reason, const char *error)
+{
+    struct notify_result r = { .attempt = w->attempts[attempt].id,
+                               .verdict = verdict,
+                               .reason = reason,
+                               .error = str_c(error),
+                               .seconds = 0.01 };
+    notifier_result(w->nt, w->now, wall(w), &r, &w->out);
+    take_effects(w);
+    step(w);
+}
+
+static void answer(struct world *w, size_t attempt, enum send_verdict verdict, const char *error)
+{
+    answer_because(w, attempt, verdict, SEND_REASON_SERVER, error);
+}
+
+/* 1 done well, 0 failed, -1 not over */
+static int outcome(struct world *w)
+{
+    struct notify_flush *f = notifier_done(w->nt);
+    if (!f)
+        return -1;
+    int ok = notify_flush_ok(f);
+    notify_flush_free(w->nt, f);
+    return ok;
+}
+
+static uint64_t failed(struct world *w, const char *reason)
+{
+    struct str v[] = { STR("webhook"), str_c(reason) };
+    return counter_get(metric_vec_counter(notifier_stats(w->nt)->failed, v));
+}
+
+static uint64_t total(struct world *w)
+{
+    struct str v[] = { STR("webhook") };
+    return counter_get(metric_vec_counter(notifier_stats(w->nt)->notifications, v));
+}
+
+static void silence_all(struct world *w, const char *alertname)
+{
+    struct matcher m = { .op = MATCH_EQ, .name = STR("alertname"), .value = str_c(alertname) };
+    struct matchers set = { &m, 1 };
+    struct silence_spec spec = { .id = STR_EMPTY,
+                                 .sets = &set,
+                                 .sets_count = 1,
+                                 .starts_at = wall(w),
+                                 .ends_at = wire_time_add_ms(wall(w), 3600 * 1000),
+                                 .created_by = STR_EMPTY,
+                                 .comment = STR_EMPTY };
+    struct silence_changes c;
+    char id[SILENCE_ID_TEXT];
+    struct err err;
+    assert_true(silence_store_set(w->silences, wall(w), &spec, &w->rng, id, &c, &err));
+    silence_store_apply(w->silences, &c);
+    silence_changes_deinit(&c);
+}
+
+static void success_is_logged_and_not_said_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(w.attempts[0].n->reason, NOTIFY_REASON_FIRST);
+    assert_int_equal(w.attempts[0].n->alerts_count, 1);
+    assert_false(w.attempts[0].n->alerts[0].resolved);
+    assert_int_equal(outcome(&w), -1);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(w.records, 1);
+    assert_int_equal(outcome(&w), 1);
+    flush(&w, s);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(total(&w), 1);
+    end(&w);
+}
+
+static void retries_back_off_and_count_from_the_attempts_start(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    mono_ms first = w.now;
+    answer(&w, 0, SEND_RETRY, "unexpected status code 500");
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_RETRY);
+    advance(&w, 249);
+    assert_int_equal(w.attempts_count, 1);
+    advance(&w, 502);
+    assert_int_equal(w.attempts_count, 2);
+    assert_true(w.now.ms - first.ms <= 751);
+    w.now = mono_add(w.now, 5000); /* a slow attempt: the next follows at once */
+    answer(&w, 1, SEND_RETRY, "unexpected status code 500");
+    assert_int_equal(w.attempts_count, 3);
+    assert_int_equal(w.notices_count, 1); /* the same text is not logged twice */
+    answer(&w, 2, SEND_DONE, "");
+    assert_int_equal(w.notices[1], NOTIFY_NOTICE_RECOVERED);
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(total(&w), 1); /* one notification, however many attempts */
+    end(&w);
+}
+
+static void unrecoverable_error_ends_the_flush(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    answer(&w, 0, SEND_FAIL, "unexpected status code 400");
+    assert_int_equal(outcome(&w), 0);
+    assert_string_equal(
+        w.error, "r/webhook[0]: notify retry canceled due to unrecoverable error after 1 attempts: "
+                 "unexpected status code 400");
+    assert_int_equal(failed(&w, "serverError"), 1);
+    assert_int_equal(w.records, 0);
+    end(&w);
+}
+
+static void deadline_ends_the_retries_with_the_last_error(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    w.now = mono_add(w.now, 59000);
+    answer(&w, 0, SEND_RETRY, "unexpected status code 503");
+    answer(&w, 1, SEND_RETRY, "unexpected status code 503");
+    advance(&w, 2000);
+    while (outcome(&w) == -1) {
+        assert_true(w.attempts_count < 16);
+        answer(&w, w.attempts_count - 1, SEND_RETRY, "unexpected status code 503");
+        advance(&w, 500);
+    }
+    assert_true(str_contains(str_c(w.error), STR("notify retry canceled after")));
+    assert_true(str_ends(str_c(w.error), STR("attempts: unexpected status code 503")));
+    assert_int_equal(failed(&w, "serverError"), 1);
+    end(&w);
+}
+
+static void deadline_without_an_error_is_the_contexts(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    w.now = mono_add(w.now, 60000);
+    answer(&w, 0, SEND_RETRY, "context deadline exceeded");
+    assert_int_equal(outcome(&w), 0);
+    assert_string_equal(
+        w.error, "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
+    assert_int_equal(failed(&w, "contextDeadlineExceeded"), 1);
+    end(&w);
+}
+
+static void one_failing_integration_does_not_undo_the_other(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    assert_int_equal(w.attempts_count, 2);
+    answer(&w, 0, SEND_DONE, "");
+    answer(&w, 1, SEND_FAIL, "no");
+    assert_int_equal(outcome(&w), 0);
+    assert_int_equal(w.records, 1);
+    drop_attempts(&w);
+    flush(&w, s);
+    assert_int_equal(w.attempts_count, 1); /* only the one that failed tries again */
+    assert_int_equal(w.attempts[0].integration->idx, 1);
+    end(&w);
+}
+
+static void without_send_resolved_the_log_is_written_and_nothing_sent(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    w.receiver.v = &w.integrations[1];
+    w.receiver.n = 1;
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    put(&w, "A", 0);
+    flush(&w, s);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(w.records, 2);
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(total(&w), 2); /* it counts as a notification all the same */
+    put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    assert_int_equal(w.attempts[1].n->reason, NOTIFY_REASON_FIRST);
+    end(&w);
+}
+
+static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[2] = { put(&w, "A", 3600 * 1000) };
+    flush(&w, v[0]);
+    struct nflog_value data = { .key = STR("ts"), .kind = NFLOG_STR, .s = STR("42") };
+    struct notify_result r = {
+        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .data = &data, .data_count = 1
+    };
+    assert_int_equal(w.attempts[0].n->data_count, 0);
+    notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
+    take_effects(&w);
+    assert_int_equal(outcome(&w), 1);
+    v[1] = put(&w, "B", 3600 * 1000);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts[1].n->reason, NOTIFY_REASON_NEW_ALERTS);
+    assert_int_equal(w.attempts[1].n->data_count, 1);
+    assert_true(str_eq(w.attempts[1].n->data[0].s, STR("42")));
+    r.attempt = w.attempts[1].id;
+    notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
+    take_effects(&w);
+    outcome(&w);
+    put(&w, "A", 0);
+    put(&w, "B", 0);
+    flush_with(&w, v, 2, NULL, NULL);
+    r.attempt = w.attempts[2].id;
+    notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
+    take_effects(&w);
+    outcome(&w);
+    put(&w, "A", 3600 * 1000);
+    flush(&w, v[0]);
+    assert_int_equal(w.attempts[3].n->reason, NOTIFY_REASON_FIRST);
+    assert_int_equal(w.attempts[3].n->data_count, 0);
+    end(&w);
+}
+
+static void silenced_alerts_are_left_out_and_a_group_of_them_ends_well(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+    silence_all(&w, "A");
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts[0].n->alerts_count, 1);
+    assert_int_equal(v[0]->mark, ALERT_SUPPRESSED);
+    assert_int_equal(v[1]->mark, ALERT_ACTIVE);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    flush(&w, v[0]);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), 2);
+    end(&w);
+}
+
+enum { HOUR_MS = 3600 * 1000 };
+
+/* Acknowledges one alert for ten hours. The repeat interval is one hour. */
+static void acknowledge(struct world *w, const struct alert_slot *s)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct silence_spec spec = ack_encode(
+        &arena, &(struct ack_spec){ &s->fp, 1, wall(w), wire_time_add_ms(wall(w), 10 * HOUR_MS),
+                                    STR("ann"), STR_EMPTY });
+    struct silence_changes changes;
+    char id[SILENCE_ID_TEXT];
+    struct err err;
+    assert_true(silence_store_set(w->silences, wall(w), &spec, &w->rng, id, &changes, &err));
+    silence_store_apply(w->silences, &changes);
+    silence_changes_deinit(&changes);
+    arena_deinit(&arena);
+}
+
+/* Advances the clock, collects expired log entries, and flushes. Returns the reason of the notification that was delivered. */
+static enum notify_reason flush_after(struct world *w, int64_t ms, struct alert_slot **v, size_t n)
+{
+    advance(w, ms);
+    nflog_gc(w->log, wall(w), &(size_t){ 0 }, SIZE_MAX);
+    flush_with(w, v, n, NULL, NULL);
+
+    enum notify_reason reason = w->attempts_count ? w->attempts[0].n->reason : NOTIFY_REASON_NONE;
+    if (w->attempts_count)
+        answer(w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(w), 1);
+    drop_attempts(w);
+    return reason;
+}
+
+static void ack_stops_repeats_until_it_expires(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 100 * HOUR_MS);
+    acknowledge(&w, s);
+    assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+
+    for (int hour = 1; hour < 10; hour++)
+        assert_int_equal(flush_after(&w, HOUR_MS + 1, &s, 1), NOTIFY_REASON_NONE);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->repeats_acknowledged), 9);
+    assert_int_equal(w.records, 2); /* The notification, and one extension of its entry. */
+
+    assert_int_equal(flush_after(&w, HOUR_MS, &s, 1), NOTIFY_REASON_REPEAT);
+    end(&w);
+}
+
+static void ack_keeps_the_resolved_notification(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 5 * HOUR_MS);
+    assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+    acknowledge(&w, s);
+    assert_int_equal(flush_after(&w, HOUR_MS + 1, &s, 1), NOTIFY_REASON_NONE);
+
+    /* By now the original log entry would have expired. */
+    assert_int_equal(flush_after(&w, 4 * HOUR_MS, &s, 1), NOTIFY_REASON_ALL_RESOLVED);
+    end(&w);
+}
+
+static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", 100 * HOUR_MS), put(&w, "B", 100 * HOUR_MS) };
+    assert_int_equal(flush_after(&w, 0, v, 1), NOTIFY_REASON_FIRST);
+    acknowledge(&w, v[0]);
+    assert_int_equal(flush_after(&w, 1000, v, 2), NOTIFY_REASON_NEW_ALERTS);
+    assert_int_equal(flush_after(&w, HOUR_MS + 1, v, 2), NOTIFY_REASON_REPEAT);
+
+    /* A silenced alert is not part of the notification, so it needs no acknowledgement. */
+    advance(&w, HOUR_MS);
+    silence_all(&w, "B");
+    assert_int_equal(flush_after(&w, 1, v, 2), NOTIFY_REASON_NONE);
+    end(&w);
+}
+
+static void time_windows_mute_and_say_which(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    const struct interval_range all_days = { 1, 31 };
+    struct time_interval always[] = { { .days_of_month = { &all_days, 1, true } },
+                                      { .days_of_month = { &all_days, 1, true } } },
+                         never = { .days_of_month = { NULL, 0, true } };
+    struct notify_window mute = { STR("m"), always, 2 }, not_now = { STR("n"), &never, 1 };
+    size_t n;
+    bool ran;
+    struct notify_flush *f = flush_with(&w, &s, 1, &mute, NULL);
+    assert_ptr_equal(notifier_done(w.nt), f);
+    const struct str *names = notify_flush_muted_by(f, &n, &ran);
+    assert_int_equal(n, 2); /* once for each item that contains the instant */
+    assert_true(str_eq(names[1], STR("m")));
+    assert_true(ran && notify_flush_ok(f));
+    notify_flush_free(w.nt, f);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_mute_time), 1);
+    f = flush_with(&w, &s, 1, NULL, &not_now);
+    assert_ptr_equal(notifier_done(w.nt), f);
+    names = notify_flush_muted_by(f, &n, &ran);
+    assert_int_equal(n, 1);
+    assert_true(str_eq(names[0], STR("n")));
+    notify_flush_free(w.nt, f);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_active_time), 1);
+    assert_int_equal(w.attempts_count, 0);
+    f = flush_with(&w, &s, 1, &not_now, &mute);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void unsettled_cluster_waits_until_it_is_settled_or_too_late(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 1, 0, false);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    advance(&w, 5000);
+    assert_int_equal(w.attempts_count, 0);
+    peers(&w, 1, 0, true);
+    step(&w);
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    peers(&w, 1, 0, false);
+    flush(&w, s);
+    advance(&w, 60001);
+    assert_int_equal(outcome(&w), 0);
+    assert_string_equal(w.error, "context deadline exceeded");
+    end(&w);
+}
+
+static void position_delays_and_an_entry_from_a_peer_suppresses(void **state)
+{
+    (void)state;
+    struct world w, peer;
+    begin(&w, 1);
+    begin(&peer, 1);
+    peers(&w, 2, 1, true);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    advance(&w, 14999);
+    assert_int_equal(w.attempts_count, 0);
+    flush(&peer, put(&peer, "A", 3600 * 1000)); /* the peer at position 0 says it */
+    answer(&peer, 0, SEND_DONE, "");
+    outcome(&peer);
+    struct buf state_bytes = { 0 };
+    struct replica from = nflog_replica(peer.log), to = nflog_replica(w.log);
+    replica_encode_all(&from, &state_bytes);
+    to.merge(w.log, wall(&w), buf_view(&state_bytes), 10, NULL, NULL);
+    advance(&w, 100);
+    assert_int_equal(w.attempts_count, 0);
+    assert_int_equal(outcome(&w), 1);
+    buf_deinit(&state_bytes);
+    end(&w);
+    end(&peer);
+}
+
+/* Names that a stranger answers for; they say nothing. */
+static void hundreds_of_members_hold_a_notification_back_for_two_minutes_at_most(void **state)
+{
+    (void)state;
+    static char names[201][8];
+    struct claim_member v[201];
+    struct world w;
+    begin(&w, 1);
+    for (size_t i = 0; i < 201; i++) {
+        snprintf(names[i], sizeof names[i], "m%03zu", i);
+        v[i] = (struct claim_member){ str_c(names[i]), i == 200, false };
+    }
+    struct claim_members m = { v, 201, 200 };
+    notifier_set_peers(w.nt, w.now, &m, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 8 * 15000 - 1);
+    assert_int_equal(w.attempts_count, 0);
+    advance(&w, 2000);
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_DONE, "");
+    end(&w);
+}
+
+static struct claim_message from(const char *who, enum claim_kind kind, uint32_t serial)
+{
+    return (struct claim_message){ .kind = kind,
+                                   .key = claim_key(STR("{}:{}:r/webhook/0")),
+                                   .holder = str_c(who),
+                                   .serial = serial,
+                                   .seen = WIRE_TIME_ZERO };
+}
+
+static void hear(struct world *w, struct claim_message m)
+{
+    notifier_hear_claim(w->nt, w->now, &m, &w->out);
+    take_effects(w);
+    step(w);
+}
+
+/* A peer answers the last question. */
+static void reply(struct world *w, const char *who, enum claim_kind kind, uint32_t wait_ms)
+{
+    struct claim_message m = from(who, kind, w->last_claim.serial);
+    m.wait_ms = wait_ms;
+    assert_true(w->last_claim.kind == CLAIM_ASK || w->last_claim.kind == CLAIM_DUE);
+    hear(w, m);
+}
+
+/* Attempts begin at once, as far as the sender goes. */
+static void sender_begins(struct world *w)
+{
+    atomic_store(&w->attempts[w->attempts_count - 1].n->begun, true);
+}
+
+static void first_in_line_asks_nobody_and_says_nothing(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(w.claims, 0);
+    end(&w);
+}
+
+/* Silence delays nobody: the question is asked in the time that upstream waits anyway. */
+static void who_is_silent_holds_nobody_back(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 7499);
+    assert_int_equal(w.claims, 0);
+    advance(&w, 7500);
+    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
+    assert_in_range(w.claims, 4, 10);
+    assert_int_equal(w.attempts_count, 0);
+    advance(&w, 1);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_unanswered), 1);
+    answer(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750); /* the back-off, and no second wait */
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+/* A verdict that somebody failed may be wrong, and puts the next in line in the same place: both would try at once. */
+static void lender_that_was_silent_is_asked_once_more_when_it_is_missing(void **state)
+{
+    (void)state;
+    struct world w;
+    static const struct claim_member without_a[] = { { STR_INIT("a"), false, true },
+                                                     { STR_INIT("b"), true, false } };
+    const struct claim_members missing = { without_a, 2, 1 };
+    begin(&w, 1);
+    peers(&w, 2, 1, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 15000);
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    notifier_set_peers(w.nt, w.now, &missing, true);
+    flush(&w, put(&w, "B", 3600 * 1000));
+    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
+    assert_int_equal(w.attempts_count, 1);
+    advance(&w, 500);
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+static void who_is_told_that_another_tries_waits_for_that_one(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 7500);
+    reply(&w, "a", CLAIM_BUSY, 30000);
+    advance(&w, 20000);
+    assert_int_equal(w.attempts_count, 0);
+    hear(&w, from("a", CLAIM_FAIL, 0));
+    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
+    reply(&w, "a", CLAIM_YES, 0);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void failure_of_a_peer_is_an_offer(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 2, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    assert_int_equal(w.claims, 0);
+    hear(&w, from("a", CLAIM_FAIL, 0));
+    assert_int_equal(w.last_claim.kind, CLAIM_ASK);
+    assert_true(w.last_claim_alone);
+    assert_int_equal(w.attempts_count, 0);
+    reply(&w, "a", CLAIM_YES, 0);
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    end(&w);
+}
+
+/* Else the next flush, which has something to say, overtakes who stands in front: an Alertmanager, perhaps. */
+static void who_has_nothing_to_say_asks_nothing_and_leaves_nothing_behind(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    peers(&w, 3, 1, true);
+    flush(&w, s);
+    assert_int_equal(outcome(&w), 1); /* at once: there is nothing to wait for */
+    assert_int_equal(w.claims, 0);
+    end(&w);
+}
+
+static void lender_lends_its_turn_to_one_at_a_time(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    sender_begins(&w);
+    hear(&w, from("b", CLAIM_DUE, 7));
+    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    assert_in_range(w.last_claim.wait_ms, 13000, 15000);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    hear(&w, from("b", CLAIM_ASK, 8));
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    hear(&w, from("c", CLAIM_ASK, 1));
+    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    advance(&w, 3000);
+    assert_int_equal(w.attempts_count, 1); /* its own back-off is over, and b is at it */
+    hear(&w, from("b", CLAIM_FAIL, 8));
+    assert_int_equal(w.attempts_count, 2);
+    answer(&w, 1, SEND_RETRY, "down");
+    hear(&w, from("b", CLAIM_ASK, 9));
+    advance(&w, 4250); /* b died with it */
+    assert_int_equal(w.attempts_count, 3);
+    end(&w);
+}
+
+/* It never reaches the receiver itself, and so does not know that that takes 5 s. */
+static void lender_asks_who_has_its_turn_before_it_takes_it_back(void **state)
+{
+    (void)state;
+    for (int wants_it = 0; wants_it < 2; wants_it++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        flush(&w, put(&w, "A", 3600 * 1000));
+        answer(&w, 0, wants_it ? SEND_RETRY : SEND_FAIL, "down");
+        hear(&w, from("b", CLAIM_ASK, 1));
+        assert_int_equal(w.last_claim.kind, CLAIM_YES);
+        const size_t before = w.claims;
+        advance(&w, 3750);
+        hear(&w, from("c", CLAIM_DUE, 1));
+        assert_true(w.claims == before + 2 && w.last_claim.kind == CLAIM_BUSY &&
+                    w.last_claim.wait_ms == 500); /* after a question to all */
+        struct claim_message busy = from("b", CLAIM_BUSY, 1);
+        busy.wait_ms = 10000;
+        hear(&w, busy);
+        advance(&w, 9000);
+        hear(&w, from("c", CLAIM_DUE, 2));
+        assert_true(w.last_claim.kind == CLAIM_BUSY && w.attempts_count == 1);
+        end(&w);
+    }
+}
+
+static void lender_that_was_paused_looks_round_before_it_lends(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    notifier_hold(w.nt, w.now, true);
+    notifier_hold(w.nt, w.now, false);
+    hear(&w, from("b", CLAIM_DUE, 7));
+    assert_int_equal(w.claims, 2); /* a question to all, and: busy */
+    struct claim_message busy = from("c", CLAIM_BUSY, 1);
+    busy.wait_ms = 10000;
+    hear(&w, busy);
+    advance(&w, 1000);
+    hear(&w, from("b", CLAIM_DUE, 7));
+    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    assert_int_equal(w.last_claim.wait_ms, 9000);
+    hear(&w, from("c", CLAIM_FAIL, 4));
+    hear(&w, from("b", CLAIM_DUE, 7));
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    assert_int_equal(w.claims, 4);
+    end(&w);
+}
+
+static void attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    struct notify_flush *f = flush(&w, s);
+    sender_begins(&w);
+    advance(&w, 14499);
+    assert_int_equal(w.claims, 0);
+    advance(&w, 1);
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
+    hear(&w, from("b", CLAIM_ASK, 1));
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    notifier_abandon(w.nt, f, &w.out);
+    take_effects(&w);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
+    hear(&w, from("b", CLAIM_FAIL, 1));
+    size_t claims = w.claims;
+    flush(&w, s);
+    assert_int_equal(w.claims, claims + 1);
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    advance(&w, 1499);
+    assert_int_equal(w.attempts_count, 1);
+    advance(&w, 5000); /* nobody wanted it */
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+/* Where the group's interval is shorter than patience, each attempt ends before it is overdue. */
+static void attempt_that_its_flush_ends_without_an_answer_hung(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    flush(&w, s);
+    sender_begins(&w);
+    struct notify_result r = {
+        .attempt = w.attempts[0].id, .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = 10
+    };
+    notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
+    take_effects(&w);
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
+    size_t claims = w.claims;
+    flush(&w, s);
+    assert_int_equal(w.claims, claims + 1); /* the others first */
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+/* Else whoever is next says again what a crowded receiver has taken, and answers late. */
+static void attempt_does_not_hang_while_the_receiver_answers_others(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    for (size_t i = 0; i < 3; i++) {
+        w.group_key = str_c((const char *[]){ "{}:a", "{}:b", "{}:c" }[i]);
+        flush(&w, s);
+        sender_begins(&w);
+        if (i == 0)
+            answer(&w, 0, SEND_DONE, ""); /* quickly */
+    }
+    advance(&w, 5000);
+    answer(&w, 1, SEND_DONE, "");
+    advance(&w, 7499);
+    assert_int_equal(w.claims, 0);
+    advance(&w, 1);
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    end(&w);
+}
+
+/* Thousands may wait for a slow receiver: they are not said to hang. */
+static void attempt_that_stands_in_line_does_not_hang(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 14600);
+    assert_int_equal(w.claims, 0);
+    sender_begins(&w);
+    advance(&w, 14600);
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    end(&w);
+}
+
+static void who_is_asked_and_knows_that_it_was_said_sends_the_entry(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 2, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    struct claim_message m = from("b", CLAIM_DUE, 1);
+    hear(&w, m);
+    assert_int_equal(w.records_again, 1);
+    assert_int_equal(w.claims, 0);
+    m.seen = wall(&w); /* it has that entry, and something new to say */
+    hear(&w, m);
+    assert_int_equal(w.records_again, 1);
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    end(&w);
+}
+
+static void stranger_is_not_answered(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 2, 0, true);
+    hear(&w, from("z", CLAIM_DUE, 1));
+    assert_int_equal(w.claims, 0);
+    end(&w);
+}
+
+static void log_for_a_peer(struct world *w)
+{
+    const uint64_t hash = alert_store_next(w->alerts, &(uint32_t){ 0 })->value->nflog_hash;
+    struct nflog *peer = nflog_new(3600 * 1000);
+    struct nflog_entry e = { .group_key = STR("{}:{}"),
+                             .receiver = { STR("r"), STR("webhook"), 0 },
+                             .firing = &hash,
+                             .firing_count = 1 };
+    struct buf record = { 0 };
+    nflog_log(peer, wall(w), &e, 3600 * 1000, &record);
+    struct replica row = nflog_replica(w->log);
+    row.merge(w->log, wall(w), buf_view(&record), 1, NULL, NULL);
+    nflog_free(peer);
+    buf_deinit(&record);
+    step(w);
+}
+
+static void entry_from_a_peer_ends_the_wait(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 7500);
+    reply(&w, "a", CLAIM_BUSY, 30000);
+    log_for_a_peer(&w);
+    assert_int_equal(w.attempts_count, 0);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
+static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    sender_begins(&w);
+    advance(&w, 14600);
+    assert_int_equal(w.withdrawals, 0);
+    log_for_a_peer(&w);
+    assert_int_equal(w.withdrawals, 1);
+    assert_int_equal(outcome(&w), -1);
+    answer(&w, 0, SEND_RETRY, "context canceled");
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void success_that_crossed_another_message_is_told_again(void **state)
+{
+    (void)state;
+    for (size_t n = 1; n <= 2; n++) { /* the peer tells of the first alert */
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+        flush_with(&w, v, n, NULL, NULL);
+        advance(&w, 1000);
+        log_for_a_peer(&w);
+        advance(&w, 1000);
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        flush_with(&w, v, n, NULL, NULL);
+        assert_int_equal(w.attempts_count, n);
+        end(&w);
+    }
+}
+
+/* Seed 51 of the chaos test: behind a thin line, "firing" arrived during the pause, after a peer's "resolved". */
+static void so_is_one_that_hung_and_was_answered_during_a_pause(void **state)
+{
+    (void)state;
+    for (size_t hung = 0; hung < 2; hung++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+        flush_with(&w, v, 2, NULL, NULL);
+        sender_begins(&w);
+        advance(&w, hung ? 15000 : 1000);
+        w.now = mono_add(w.now, 9000);
+        notifier_paused(w.nt, w.now);
+        notifier_hold(w.nt, w.now, true);
+        log_for_a_peer(&w); /* of the first alert */
+        advance(&w, 10);
+        answer(&w, 0, SEND_DONE, "");
+        notifier_hold(w.nt, w.now, false);
+        advance(&w, 500);
+        flush_with(&w, v, 1, NULL, NULL);
+        assert_int_equal(w.attempts_count, 1 + hung);
+        end(&w);
+    }
+}
+
+/* It may be waiting for a name or a connection, and would say the same again when it has them. */
+static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    sender_begins(&w);
+    advance(&w, 2000);
+    log_for_a_peer(&w);
+    assert_int_equal(w.withdrawals, 1);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(w.claims, 0);
+    const struct str names[] = { STR("webhook"), STR("r") };
+    assert_int_equal(counter_get(metric_vec_counter(notifier_stats(w.nt)->requests_failed, names)),
+                     0);
+    end(&w);
+}
+
+static void pause_does_not_make_an_attempt_hang(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    sender_begins(&w);
+    w.now = mono_add(w.now, 40000);
+    notifier_paused(w.nt, w.now);
+    advance(&w, 1000);
+    assert_int_equal(w.claims + w.notices_count, 0);
+    advance(&w, 1000); /* but it may hang all the same */
+    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
+    end(&w);
+}
+
+static void who_waits_hears_of_a_silence(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 5000);
+    silence_all(&w, "A");
+    advance(&w, 20000);
+    assert_int_equal(w.attempts_count, 0);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
+static void while_held_nothing_begins(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    notifier_hold(w.nt, w.now, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    advance(&w, 2000);
+    assert_int_equal(w.attempts_count, 0);
+    silence_all(&w, "A");
+    notifier_hold(w.nt, w.now, false);
+    step(&w);
+    assert_int_equal(w.attempts_count, 0);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
+static void dedup_is_asked_again_before_every_retry(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    answer(&w, 0, SEND_RETRY, "down");
+    const uint64_t hash =
+        w.attempts[0].n->alerts[0].alert->nflog_hash; /* meanwhile a peer got through */
+    struct nflog_entry e = { .group_key = STR("{}:{}"),
+                             .receiver = { STR("r"), STR("webhook"), 0 },
+                             .firing = &hash,
+                             .firing_count = 1 };
+    struct buf record = { 0 };
+    nflog_log(w.log, wall(&w), &e, 3600 * 1000, &record);
+    buf_deinit(&record);
+    advance(&w, 2000);
+    assert_int_equal(w.attempts_count, 1);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
+static void abandoned_attempt_is_still_logged_and_blocks_its_key(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 3600 * 1000);
+    struct notify_flush *f = flush(&w, s);
+    notifier_abandon(w.nt, f, &w.out);
+    take_effects(&w);
+    flush(&w, s); /* the new configuration's group */
+    advance(&w, 1000);
+    assert_int_equal(w.attempts_count, 1);
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(w.records, 1);
+    assert_int_equal(w.attempts_count, 1); /* the log says it has been said */
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(outcome(&w), -1);
+    end(&w);
+}
+
+static void abandoned_flush_that_waits_ends_at_once(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 2, 1, true);
+    struct notify_flush *f = flush(&w, put(&w, "A", 3600 * 1000));
+    notifier_abandon(w.nt, f, &w.out);
+    take_effects(&w);
+    assert_int_equal(w.notices[w.notices_count - 1], NOTIFY_NOTICE_FLUSH_CANCELLED);
+    advance(&w, 60000);
+    assert_int_equal(w.attempts_count, 0);
+    assert_int_equal(outcome(&w), -1);
+    end(&w);
+}
+
+static void resolved_alert_of_a_notification_has_its_last_end(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 100 * 1000);
+    flush(&w, s);
+    answer(&w, 0, SEND_DONE, "");
+    outcome(&w);
+    w.now = mono_add(w.now, 50 * 1000);
+    struct label l[] = { { STR("alertname"), STR("A") } };
+    struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                               .generator_url = STR_EMPTY,
+                               .starts_at = s->value->starts_at,
+                               .ends_at = wire_time_add_ms(wall(&w), 100 * 1000),
+                               .updated_at = wall(&w) };
+    assert_int_equal(alert_store_put(w.alerts, wall(&w), &spec, &s), ALERT_RESENT);
+    w.now = mono_add(w.now, 101 * 1000); /* runs out */
+    flush(&w, s);
+    const struct notification_alert *a = &w.attempts[1].n->alerts[0];
+    assert_true(a->resolved);
+    assert_int_equal(wire_time_cmp(a->ends_at, spec.ends_at), 0);
+    end(&w);
+}
+
+static void borrow_as_third(struct world *w)
+{
+    begin(w, 1);
+    peers(w, 3, 2, true);
+    flush(w, put(w, "A", 3600 * 1000));
+    hear(w, from("a", CLAIM_FAIL, 0));
+    reply(w, "a", CLAIM_YES, 0);
+    sender_begins(w);
+}
+
+static void refusal_of_a_borrowed_turn_does_not_use_up_the_own(void **state)
+{
+    (void)state;
+    struct world w;
+    borrow_as_third(&w);
+    answer_because(&w, 0, SEND_FAIL, SEND_REASON_CLIENT, "404");
+    advance(&w, 29900);
+    assert_int_equal(outcome(&w), -1);
+    assert_int_equal(w.attempts_count, 1);
+    reply(&w, "a", CLAIM_YES, 0);
+    advance(&w, 100);
+    assert_int_equal(w.attempts_count, 2);
+    answer_because(&w, 1, SEND_FAIL, SEND_REASON_CLIENT, "404");
+    assert_int_equal(outcome(&w), 0);
+    end(&w);
+}
+
+static void borrowed_turn_that_hangs_makes_way_for_the_own(void **state)
+{
+    (void)state;
+    struct world w;
+    borrow_as_third(&w);
+    advance(&w, 29900);
+    assert_int_equal(w.cancels, 0);
+    advance(&w, 100);
+    assert_int_equal(w.cancels, 1);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
+    reply(&w, "a", CLAIM_YES, 0);
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf record = { 0 };
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", 3600 * 1000) };
+    const struct wire_time alive = wall(&w);
+    advance(&w, 60000);
+    assert_int_equal(alert_store_restored(w.alerts, alive, wall(&w)), 1);
+    const struct nflog_entry told = { .group_key = w.group_key,
+                                      .receiver = { STR("r"), STR("webhook"), 0 },
+                                      .resolved = &v[0]->value->nflog_hash,
+                                      .resolved_count = 1 };
+    nflog_log(w.log, wire_time_add_ms(alive, 50000), &told, 3600 * 1000, &record);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_true(w.attempts[0].n->alerts[0].resolved);
+    assert_int_equal(alert_store_held_count(w.alerts), 0);
+    buf_deinit(&record);
+    end(&w);
+}
+
+static struct alert_slot *put_by(struct world *w, const char *url, struct wire_time starts_at)
+{
+    struct label l[] = { { STR("alertname"), STR("A") } };
+    const struct alert_spec spec = { .labels = labels_normalize(l, 1),
+                                     .generator_url = str_c(url),
+                                     .starts_at = starts_at,
+                                     .ends_at = wire_time_add_ms(wall(w), 240000),
+                                     .updated_at = wall(w) };
+    struct alert_slot *s;
+    alert_store_put(w->alerts, wall(w), &spec, &s);
+    return s;
+}
+
+/* It is heard at 0, for four minutes, and flushed at 20 s. */
+static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news(void **state)
+{
+    (void)state;
+    static const char rule[] = "http://p/graph?g0.expr=up";
+    static const struct {
+        const char *url;
+        int64_t starts_ms, told_ms;
+        bool of_another, pages;
+        int64_t restored_ms;
+    } cases[] = {
+        { rule, -230000, 10000, false, false, 0 },
+        { rule, -229999, 10000, false, true, 0 }, /* no copy can have run out: it fires anew */
+        { rule, -229999, 10000, false, false,
+          1 }, /* the process before has heard it, and missed the end */
+        { rule, -600000, 0, false, true, 0 }, /* repeated since */
+        { rule, -600000, 1, false, false, 0 },
+        { rule, -600000, 20000, false, false, 0 },
+        { rule, -600000, 20001, false, true, 0 }, /* by a clock that is ahead */
+        { rule, -600000, 10000, true, true, 0 },
+        { "http://script", -600000, 10000, false, true, 1 }, /* may never say it again */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        const struct wire_time heard = wall(&w),
+                               starts = wire_time_add_ms(heard, cases[i].starts_ms);
+        struct alert_slot *s = put_by(&w, cases[i].url, starts);
+        const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = &hash,
+                                          .resolved_count = 1 };
+        (void)alert_store_restored(w.alerts, heard, wire_time_add_ms(heard, cases[i].restored_ms));
+        advance(&w, 20000);
+        nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &told, 3600 * 1000, &record);
+        flush(&w, s);
+        assert_int_equal(w.attempts_count, cases[i].pages);
+        if (!cases[i].pages) {
+            assert_int_equal(outcome(&w), 1);
+            flush(&w, put_by(&w, cases[i].url, starts));
+            assert_int_equal(w.attempts_count, 1);
+        }
+        assert_false(w.attempts[0].n->alerts[0].resolved);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
+/* ---- Turns, to the millisecond. Of the peer timeout of 15 s, asking begins 7.5 s early, an answer has 1.5 s, a loan 3.75 s ---- */
+
+/* A flush of one alert begins at 0, on the member `self` of a, b and c. */
+static struct notify_flush *begin_as(struct world *w, size_t self)
+{
+    begin(w, 1);
+    peers(w, 3, self, true);
+    mark(w);
+    return flush(w, put(w, "A", HOUR_MS));
+}
+
+static void result(struct world *w, struct notify_result r)
+{
+    r.attempt = w->attempts[w->attempts_count - 1].id;
+    notifier_result(w->nt, w->now, wall(w), &r, &w->out);
+    take_effects(w);
+    step(w);
+}
+
+/* The receiver takes so long over another group. */
+static void answers_in(struct world *w, double seconds)
+{
+    const struct str key = w->group_key;
+    char name[16];
+    (void)snprintf(name, sizeof name, "other%zu", w->records);
+    w->group_key = STR("{}:other");
+    flush(w, put(w, name, HOUR_MS));
+    result(w, (struct notify_result){ .verdict = SEND_DONE, .seconds = seconds });
+    assert_int_equal(outcome(w), 1);
+    w->group_key = key;
+}
+
+static int64_t next_back_off(const struct world *w, double interval_ms)
+{
+    struct rng rng = w->rng;
+    return (int64_t)(interval_ms * (0.5 + rng_unit(&rng)));
+}
+
+static int64_t until_deadline(const struct world *w)
+{
+    return notifier_deadline(w->nt).ms - w->now.ms;
+}
+
+/* Its back-off counts from the attempt's beginning, and is over by then. */
+static void who_fails_slowly_lets_each_of_the_others_try_first(void **state)
+{
+    (void)state;
+    static const char *const then[] = { "@1000 attempt 2", "@700 attempt 2", "@400 attempt 2" };
+    for (uint32_t others_fail = 0; others_fail < ARRAY_LEN(then); others_fail++) {
+        struct world w;
+        begin_as(&w, 0);
+        advance(&w, 3000);
+        answer(&w, 0, SEND_RETRY, "504");
+        mark(&w);
+        for (uint32_t i = 0; i < others_fail; i++) {
+            advance(&w, 200);
+            hear(&w, from(i ? "c" : "b", CLAIM_FAIL, 1));
+        }
+        advance(&w, 1000);
+        EXPECT(&w, then[others_fail]);
+        end(&w);
+    }
+}
+
+static void who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    w.timeout_ms = 10000;
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    flush(&w, s);
+    advance(&w, 10000);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
+    assert_int_equal(outcome(&w), 0);
+    flush(&w, s);
+    hear(&w, from("b", CLAIM_DUE, 1));
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void end_of_what_fires_again_when_the_turn_comes_is_not_told(void **state)
+{
+    (void)state;
+    for (int again = 0; again < 2; again++) {
+        struct world w;
+        begin(&w, 1);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        peers(&w, 3, 1, true);
+        flush(&w, put(&w, "A", -1));
+        advance(&w, 2000);
+        if (again)
+            put(&w, "A", HOUR_MS);
+        advance(&w, 15000);
+        assert_int_equal(w.attempts_count, again ? 1 : 2);
+        end(&w);
+    }
+}
+
+/* The peer flushed later, as it does after a reload, and knows of another alert. */
+static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told(
+    void **state)
+{
+    (void)state;
+    for (int end_told = 0; end_told < 2; end_told++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        peers(&w, 3, 1, true);
+        struct alert_slot *a = put(&w, "A", -1);
+        flush(&w, a);
+        advance(&w, 2000);
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash,
+                                          .firing_count = 1,
+                                          .resolved = &a->value->nflog_hash,
+                                          .resolved_count = (size_t)end_told };
+        nflog_log(w.log, wall(&w), &told, HOUR_MS, &record);
+        advance(&w, 15000);
+        assert_int_equal(w.attempts_count, end_told ? 1 : 2);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
+static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 15000);
+    EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; "
+               "@12200 due 1; @13800 due 1; "
+               "@14900 due 1; @15000 attempt 1");
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_sent), 9);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_waited), 0);
+    assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
+    assert_int_equal(w.attempts[0].begin_by.ms, w.now.ms + CLAIM_BOUND_MS / 4);
+    end(&w);
+}
+
+static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for(
+    void **state)
+{
+    (void)state;
+    for (int speaks = 0; speaks < 2; speaks++) {
+        struct world w;
+        begin_as(&w, 1);
+        advance(&w, 15000);
+        sender_begins(&w);
+        advance(&w, 1000);
+        hear(&w, from(speaks ? "a" : "c", CLAIM_YES, 77));
+        mark(&w);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, 2500);
+        EXPECT(&w,
+               speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
+                        "@2400 due 2; @2500 attempt 2"
+                      : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
+        end(&w);
+    }
+}
+
+static void an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 7500);
+    hear(&w, from("a", CLAIM_YES, 2));
+    hear(&w, from("b", CLAIM_YES, 1)); /* itself */
+    reply(&w, "c", CLAIM_BUSY, 9000);
+    hear(&w, from("a", CLAIM_YES, 0));
+    advance(&w, 9000);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @16500 due 2; attempt 1");
+    const struct notify_stats *stats = notifier_stats(w.nt);
+    assert_true(counter_get(&stats->claims_heard) == 4 && counter_get(&stats->claims_waited) == 2 &&
+                counter_get(&stats->claims_unanswered) == 0);
+    end(&w);
+}
+
+static void a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends(void **state)
+{
+    (void)state;
+    struct world w;
+    borrow_as_third(&w);
+    const int64_t wait_ms = next_back_off(&w, 500);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(until_deadline(&w), wait_ms);
+    advance(&w, wait_ms);
+    mark(&w);
+    advance(&w, 100);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@100 ask 2 to a; attempt 2");
+    end(&w);
+}
+
+static void a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 7300);
+    hear(&w, from("c", CLAIM_FAIL, 0));
+    advance(&w, 400);
+    EXPECT(&w, "@7300 ask 1 to a; @7400 ask 1 to a; @7600 due 2; @7700 due 2");
+    end(&w);
+}
+
+static void in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to(void **state)
+{
+    (void)state;
+    static char names[33][4];
+    struct claim_member v[33];
+    for (size_t i = 0; i < 33; i++) {
+        (void)snprintf(names[i], sizeof names[i], "m%02zu", i);
+        v[i] = (struct claim_member){ str_c(names[i]), true, false };
+    }
+    for (size_t n = 32; n <= 33; n++) {
+        struct world w;
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 1 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        hear(&w, from("m00", CLAIM_FAIL, 0));
+        EXPECT(&w, n == 32 ? "@0 ask 1 to m00" : "");
+        if (n == 32)
+            reply(&w, "m00", CLAIM_BUSY, 7500);
+        advance(&w, 7500);
+        reply(&w, "m00", CLAIM_YES, 0);
+        answer(&w, 0, SEND_RETRY, "down");
+        EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry"
+                           : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
+        end(&w);
+
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 0 }, true);
+        mark(&w);
+        hear(&w, from("m01", CLAIM_DUE, 7));
+        advance(&w, 500);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_RETRY, "down");
+        EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry"
+                           : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
+        end(&w);
+    }
+}
+
+static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **state)
+{
+    (void)state;
+    for (int busy = 0; busy < 2; busy++) {
+        struct world w;
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        if (busy)
+            reply(&w, "c", CLAIM_BUSY, 4000);
+        advance(&w, 5000);
+        EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1"
+                        : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+        end(&w);
+    }
+}
+
+/* The others' attempts from before they knew of it may still be in flight. */
+static void so_does_one_that_has_just_settled(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, false);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 10000);
+    mark(&w);
+    notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+    advance(&w, 1000);
+    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+    end(&w);
+}
+
+static void the_own_time_follows_the_position_down_but_not_up(void **state)
+{
+    (void)state;
+    static const struct claim_member others[] = { { STR_INIT("a"), false, false },
+                                                  { STR_INIT("b"), false, false },
+                                                  { STR_INIT("c"), true, false } };
+    for (size_t before = 1; before <= 2; before++) {
+        struct world w;
+        const size_t after = 3 - before;
+        begin(&w, 1);
+        notifier_set_peers(
+            w.nt, w.now, &(struct claim_members){ others + 2 - before, before + 1, before }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, 1000);
+        notifier_set_peers(w.nt, w.now,
+                           &(struct claim_members){ others + 2 - after, after + 1, after }, true);
+        advance(&w, 20000);
+        EXPECT(&w, "@15000 attempt 1");
+        assert_int_equal(w.attempts[0].begin_by.ms, 0);
+        end(&w);
+    }
+}
+
+static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(
+    void **state)
+{
+    (void)state;
+    static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false },
+                                                      { STR_INIT("b"), true, false },
+                                                      { STR_INIT("c"), true, false } };
+    static const struct claim_member renamed[] = { { STR_INIT("a"), true, false },
+                                                   { STR_INIT("bb"), true, false },
+                                                   { STR_INIT("c"), true, false } };
+    const struct claim_members changes[] = { { abc, 3, 2 },
+                                             { renamed, 3, 2 },
+                                             { a_is_plain, 3, 2 } };
+    static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
+    for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+        struct world w;
+        begin_as(&w, 2);
+        advance(&w, 22550);
+        EXPECT(&w, "@22500 due 1");
+        notifier_set_peers(w.nt, w.now, &changes[i], true);
+        advance(&w, 0);
+        EXPECT(&w, then[i]);
+        end(&w);
+    }
+}
+
+static void who_is_about_to_try_says_so_to_those_behind_it(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 14749);
+    mark(&w);
+    hear(&w, from("c", CLAIM_DUE, 7));
+    advance(&w, 1);
+    hear(&w, from("a", CLAIM_DUE, 8));
+    hear(&w, from("c", CLAIM_DUE, 9));
+    advance(&w, 1100);
+    hear(&w, from("a", CLAIM_DUE, 10));
+    EXPECT(&w, "@1 busy 9 to c for 200; @151 due 1; @251 attempt 1; @1101 busy 10 to a for 13650");
+    end(&w);
+}
+
+/* Gives `to` what `from` has asked or answered since its count was *told. */
+static void pass_claim(struct world *from, const char *name, size_t *told, struct world *to)
+{
+    struct claim_message m = from->last_claim;
+    if (*told == from->claims)
+        return;
+    assert_int_equal(++*told, from->claims);
+    m.holder = str_c(name);
+    hear(to, m);
+}
+
+/* Neither back-off knows of the other. A word takes a millisecond, the receiver longer than all of this. */
+static void with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie(void **state)
+{
+    (void)state;
+    for (int64_t apart_ms = -400; apart_ms <= 400; apart_ms += 7) {
+        struct world w[2];
+        size_t told[2];
+        for (size_t i = 0; i < 2; i++) {
+            struct run *r = &begin_as(&w[i], 1 + i)->runs[0];
+            advance(&w[i], 15000 * (int64_t)(1 + i));
+            answer(&w[i], 0, SEND_RETRY, "down");
+            r->next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
+            notify_wake_twins(w[i].nt, r->claim);
+            advance(&w[i], 0);
+            told[i] = w[i].claims;
+        }
+        for (int ms = 0; ms < 2000; ms++)
+            for (size_t i = 0; i < 2; i++) {
+                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+                advance(&w[i], 1);
+                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+            }
+        if (w[0].attempts_count + w[1].attempts_count != 3)
+            fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms,
+                     w[0].attempts_count, w[1].attempts_count);
+        end(&w[0]);
+        end(&w[1]);
+    }
+}
+
+static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(void **state)
+{
+    (void)state;
+    static const struct {
+        double usual_s;
+        uint32_t loan_ms;
+    } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, CLAIM_BOUND_MS } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        answers_in(&w, cases[i].usual_s);
+        mark(&w);
+        hear(&w, from("b", CLAIM_ASK, 1)); /* nothing has failed */
+        EXPECT(&w, "");
+        flush(&w, put(&w, "A", HOUR_MS));
+        result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("refused") });
+        hear(&w, from("b", CLAIM_ASK, 2));
+        hear(&w, from("c", CLAIM_DUE, 3));
+        assert_true(str_starts(buf_view(&w.trace),
+                               STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
+        assert_int_equal(w.last_claim.wait_ms, cases[i].loan_ms);
+        end(&w);
+    }
+}
+
+static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **state)
+{
+    (void)state;
+    static const struct {
+        double first_s, second_s; /* of answers before; 0: none */
+        bool hung;
+        int64_t overdue_ms;
+    } cases[] = {
+        { 0, 0, false, 14500 },
+        { 0.5, 0, false, 7500 },
+        { 2, 0, false, 8004 },
+        { 5, 0, false, 20004 },
+        { 20, 0, false, CLAIM_BOUND_MS },
+        { 8, 1, false, 28004 },
+        { 1, 8, false, 32004 },
+        { 0, 0, true, 1500 },
+        { 1, 0, true, 4004 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        if (cases[i].first_s > 0)
+            answers_in(&w, cases[i].first_s);
+        if (cases[i].second_s > 0)
+            answers_in(&w, cases[i].second_s);
+        flush(&w, put(&w, "A", HOUR_MS));
+        sender_begins(&w);
+        if (cases[i].hung) {
+            advance(&w, 15000);
+            result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out") });
+        }
+        assert_int_equal(until_deadline(&w), cases[i].overdue_ms);
+        end(&w);
+    }
+}
+
+static void without_a_peer_timeout_an_attempt_has_upstreams(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_with(&w, 1, (struct notify_options){ 0 });
+    flush(&w, put(&w, "A", HOUR_MS));
+    assert_int_equal(until_deadline(&w), 14500);
+    end(&w);
+}
+
+static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(void **state)
+{
+    (void)state;
+    static const struct {
+        double usual_s, took_s;
+        bool begun, paused, hung;
+    } cases[] = {
+        { 0, 3.75, true, false, true }, { 0, 3.749, true, false, false },
+        { 0, 10, false, false, false }, { 0, 10, true, true, false },
+        { 2, 8, true, false, false },   { 2, 8.005, true, false, true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        if (cases[i].usual_s > 0)
+            answers_in(&w, cases[i].usual_s);
+        flush(&w, put(&w, "A", HOUR_MS));
+        atomic_store(&w.attempts[w.attempts_count - 1].n->begun, cases[i].begun);
+        if (cases[i].paused)
+            notifier_paused(w.nt, w.now);
+        mark(&w);
+        result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+                                           .error = STR("timed out"),
+                                           .seconds = cases[i].took_s });
+        EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
+        end(&w);
+    }
+}
+
+static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void **state)
+{
+    (void)state;
+    for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
+        struct world w;
+        const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED &&
+                             reason != SEND_REASON_DEADLINE;
+        begin(&w, 1);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        for (int i = 0; i < 2; i++) {
+            sender_begins(&w);
+            advance(&w, 15000);
+            result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+                                               .reason = i ? reason : SEND_REASON_OTHER,
+                                               .error = STR("no") });
+        }
+        result(&w, (struct notify_result){ .verdict = SEND_DONE });
+        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers "
+                             "again; attempt 3; "
+                             "recovered; record"
+                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt "
+                             "3; answers again; "
+                             "recovered; record");
+        end(&w);
+    }
+}
+
+static void a_way_that_hangs_offers_its_turn_once_and_borrows_none(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 15000);
+    result(&w, (struct notify_result){ .verdict = SEND_FAIL, .error = STR("no") });
+    assert_int_equal(outcome(&w), 0);
+    struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 2000);
+    EXPECT(&w,
+           "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
+    notifier_abandon(w.nt, f, &w.out);
+    result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("no") });
+    peers(&w, 3, 2, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    hear(&w, from("a", CLAIM_FAIL, 0));
+    EXPECT(&w, "");
+    end(&w);
+}
+
+static void a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up(void **state)
+{
+    (void)state;
+    for (int64_t at_ms = 14999; at_ms <= 15000; at_ms++) {
+        struct world w;
+        begin_as(&w, 2);
+        advance(&w, at_ms);
+        hear(&w, from("a", CLAIM_FAIL, 0));
+        reply(&w, "a", CLAIM_YES, 0);
+        sender_begins(&w);
+        advance(&w, 30000);
+        assert_int_equal(w.cancels, at_ms < 15000);
+        end(&w);
+    }
+}
+
+static void an_attempt_that_hangs_makes_way_for_the_group_after_a_reload(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    mark(&w);
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    notifier_abandon(w.nt, flush(&w, s), &w.out);
+    sender_begins(&w);
+    flush(&w, s);
+    advance(&w, 15000);
+    notifier_hold(w.nt, w.now, true); /* it is woken once more, and cancels once */
+    notifier_hold(w.nt, w.now, false);
+    step(&w);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
+    EXPECT(&w, "@0 attempt 1; @14500 hangs; cancel; @15000 attempt 1");
+    end(&w);
+}
+
+/* ---- Retries and outages ---- */
+
+static void the_back_off_grows_by_half_up_to_a_minute(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    w.timeout_ms = HOUR_MS;
+    flush(&w, put(&w, "A", HOUR_MS));
+    double interval_ms = 500;
+    for (size_t i = 0; i < 15; i++) {
+        const int64_t wait_ms = next_back_off(&w, interval_ms);
+        advance(&w, 100);
+        answer(&w, i, SEND_RETRY, i < 14 ? "down" : "otherwise");
+        assert_int_equal(until_deadline(&w), wait_ms - 100);
+        assert_int_equal(notifier_next_turn(w.nt).ms, notifier_deadline(w.nt).ms);
+        advance(&w, wait_ms - 100);
+        assert_int_equal(w.attempts[i + 1].number, i + 2);
+        assert_ptr_equal(w.attempts[i + 1].n, w.attempts[0].n);
+        interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
+    }
+    assert_int_equal(w.notices_count, 2); /* one for each text */
+    end(&w);
+}
+
+/* The flush of a new group; true if an attempt is made at once. */
+static bool new_group_tries(struct world *w, int number)
+{
+    char key[16];
+    const size_t before = w->attempts_count;
+    (void)snprintf(key, sizeof key, "{}:%d", number);
+    w->group_key = str_c(key);
+    flush(w, put(w, "A", HOUR_MS));
+    w->group_key = STR_EMPTY;
+    return w->attempts_count > before;
+}
+
+static void after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    for (int i = 0; i < 16; i++) {
+        assert_true(new_group_tries(&w, i));
+        answer(&w, (size_t)i, SEND_RETRY, "down");
+    }
+    assert_true(new_group_tries(&w, 16));
+    advance(&w, 49);
+    assert_false(new_group_tries(&w, 17));
+    advance(&w, 1);
+    assert_true(new_group_tries(&w, 18));
+    assert_true(counter_get(&notifier_stats(w.nt)->spared) == 1 && total(&w) == 19);
+    answer(&w, 16, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 18 + 4);
+    for (size_t i = 0; i < 4; i++) /* who waits longest */
+        assert_ptr_equal(w.attempts[18 + i].n, w.attempts[i].n);
+    for (size_t i = 0; i < 4; i++) /* they have had their early one */
+        answer(&w, 18 + i, SEND_RETRY, "down");
+    answer(&w, 17, SEND_DONE, "");
+    for (size_t i = 22; i < w.attempts_count; i++)
+        answer(&w, i, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 22 + 13);
+    end(&w);
+}
+
+static void a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    for (int i = 0; i < 17; i++) {
+        assert_true(new_group_tries(&w, i));
+        answer_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED,
+                       i < 16 ? "down" : "slow down");
+    }
+    mark(&w);
+    w.timeout_ms = 100;
+    assert_false(new_group_tries(&w, 17));
+    advance(&w, 100);
+    EXPECT(&w, "@0 fail 0; @100 failed");
+    assert_string_equal(w.error, "r/webhook[0]: notify retry canceled after 1 attempts: slow down");
+    assert_int_equal(failed(&w, "rateLimited"), 1);
+    notifier_configure(w.nt, &w.receivers);
+    assert_true(new_group_tries(&w, 18) && new_group_tries(&w, 19));
+    end(&w);
+}
+
+/* ---- What is said, and of what ---- */
+
+static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **state)
+{
+    (void)state;
+    struct world w;
+    struct alert_slot *v[NOTIFY_LISTED_MAX + 2];
+    begin(&w, 1);
+    w.integrations[0].alerts_max = 4;
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        v[i] =
+            put(&w, (char[]){ (char)('a' + i / 26), (char)('a' + i % 26), 0 }, i % 2 ? HOUR_MS : 0);
+    silence_all(&w, "ez");
+    flush_with(&w, v, ARRAY_LEN(v), NULL, NULL);
+    const struct notification *n = w.attempts[0].n;
+    assert_true(str_eq(n->receiver, STR("r")) && str_eq(n->group_key, w.group_key) &&
+                str_eq(n->external_url, STR("http://am")));
+    assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 1);
+    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 },
+                    &w.out); /* nobody's */
+    notifier_result(w.nt, w.now, wall(&w),
+                    &(struct notify_result){
+                        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 },
+                    &w.out);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0);
+    const struct notify_notice *sent = &w.out.v[0].notice;
+    assert_true(sent->kind == NOTIFY_NOTICE_SENT && sent->attempts == 1 && sent->seconds == 0.5);
+    assert_true(str_eq(sent->group_key, w.group_key) && str_eq(sent->receiver, STR("r")) &&
+                str_eq(sent->integration, STR("webhook[0]")));
+    assert_true(sent->alerts == ARRAY_LEN(v) - 1 && sent->cut == ARRAY_LEN(v) - 5 &&
+                sent->resolved == 2);
+    assert_int_equal(sent->listed_count, NOTIFY_LISTED_MAX);
+    for (size_t i = 0; i < NOTIFY_LISTED_MAX; i++)
+        assert_true(sent->listed[i].fp == v[i]->fp && sent->listed[i].resolved == (i % 2 == 0));
+    end(&w);
+}
+
+static void receiver_data_of_every_kind_comes_back(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
+                                        { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
+                                        { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 0.5 } };
+    flush(&w, put(&w, "A", HOUR_MS));
+    result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
+    flush(&w, put(&w, "B", HOUR_MS));
+    assert_int_equal(w.attempts[1].n->data_count, 3);
+    for (size_t i = 0; i < 3; i++) {
+        const struct nflog_value *v = &w.attempts[1].n->data[i];
+        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind &&
+                    str_eq(v->s, data[i].s) && v->i == data[i].i && v->d == data[i].d);
+    }
+    end(&w);
+}
+
+static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order(
+    void **state)
+{
+    (void)state;
+    static const size_t sizes[] = { 32, 100, 8193 };
+    for (size_t k = 0; k < ARRAY_LEN(sizes); k++) {
+        struct world w;
+        const size_t n = sizes[k];
+        struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
+        begin(&w, 1);
+        for (size_t round = 0; round < 2; round++) {
+            size_t steps = 0;
+            for (size_t i = 0; i < n; i++) {
+                char name[24];
+                (void)snprintf(name, sizeof name, "%zu", i);
+                v[round ? n - 1 - i : i] = put(&w, name, i % 2 ? HOUR_MS : 0);
+            }
+            start_flush(&w, v, n, NULL, NULL);
+            for (; until_deadline(&w) <= 0; steps++)
+                step(&w);
+            assert_in_range(steps, 3 * n / 1000 + 1,
+                            3 * n / 1000 + 3); /* inhibition, silences, hashes */
+            assert_int_equal(w.attempts_count, 1);
+            assert_int_equal(w.attempts[0].n->alerts_count, n);
+            answer(&w, 0, SEND_DONE, "");
+            assert_int_equal(outcome(&w), 1);
+        }
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_retry_leaves_out_what_was_silenced_a_second_after_it_looked(void **state)
+{
+    (void)state;
+    for (int64_t ms = 999; ms <= 1000; ms++) {
+        struct world w;
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 1) };
+        flush_with(&w, v, 2, NULL, NULL);
+        silence_all(&w, "A");
+        advance(&w, ms);
+        answer(&w, 0, SEND_RETRY, "down");
+        assert_int_equal(w.attempts[1].n->alerts_count, ms < 1000 ? 2 : 1);
+        assert_false(w.attempts[1]
+                         .n->alerts[w.attempts[1].n->alerts_count - 1]
+                         .resolved); /* as the flush saw it */
+        assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), ms == 1000);
+        end(&w);
+    }
+}
+
+static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **state)
+{
+    (void)state;
+    for (int64_t ms = 0; ms <= 1; ms++) {
+        struct world w;
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+        flush_with(&w, v, 2, NULL, NULL);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, ms);
+        put(&w, "B", 0);
+        log_for_a_peer(&w); /* of A */
+        advance(&w, 750);
+        assert_int_equal(w.attempts[1].n->reason,
+                         ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
+        assert_int_equal(w.attempts[1].n->alerts[1].resolved, ms);
+        end(&w);
+    }
+}
+
+static void an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+    flush_with(&w, v, 2, NULL, NULL);
+    sender_begins(&w);
+    advance(&w, 15000);
+    log_for_a_peer(&w);
+    assert_int_equal(w.cancels, 0);
+    end(&w);
+}
+
+/* ---- Holds ---- */
+
+static void a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt(void **state)
+{
+    (void)state;
+    for (int overtaken = 0; overtaken < 2; overtaken++) {
+        struct world w;
+        struct wire_time logged;
+        begin(&w, 1);
+        const struct wire_time began = wall(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, 5000);
+        notifier_hold(w.nt, w.now, true);
+        if (overtaken)
+            log_for_a_peer(&w);
+        answer(&w, 0, SEND_DONE, "");
+        assert_true(nflog_timestamp(w.log, STR("{}:{}:r/webhook/0"), &logged));
+        assert_int_equal(wire_time_sub_ns(logged, began), overtaken ? 5000000000 : 0);
+        assert_int_equal(w.records, !overtaken);
+        assert_int_equal(outcome(&w), 1);
+        end(&w);
+    }
+}
+
+static void after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 8000) };
+    flush_with(&w, v, 2, NULL, NULL);
+    advance(&w, 7500);
+    reply(&w, "a", CLAIM_BUSY, 30000);
+    notifier_hold(w.nt, w.now, false); /* it is not held */
+    notifier_hold(w.nt, w.now, true);
+    advance(&w, 1000);
+    notifier_hold(w.nt, w.now, false);
+    advance(&w, 0);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @8500 due 2; attempt 1");
+    assert_true(w.attempts[0].n->alerts[1].resolved);
+    end(&w);
+}
+
+static void a_flush_that_is_held_halfway_begins_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS),
+                               put(&w, "C", HOUR_MS) };
+    silence_all(&w, "A");
+    start_flush(&w, v, 3, NULL, NULL);
+    notifier_step(w.nt, w.now, wall(&w), 8, &w.out); /* all but the last are hashed */
+    assert_true(w.out.n == 1 && w.out.v[0].notice.kind == NOTIFY_NOTICE_FLUSHING &&
+                w.out.v[0].notice.alerts == 3);
+    notify_out_reset(&w.out);
+    notifier_hold(w.nt, w.now, true);
+    silence_all(&w, "B");
+    notifier_hold(w.nt, w.now, false);
+    notifier_step(w.nt, w.now, wall(&w), 1000, &w.out);
+    assert_int_equal(w.out.n, 1);
+    take_effects(&w);
+    assert_true(w.attempts[0].n->alerts_count == 1 &&
+                w.attempts[0].n->alerts[0].alert == v[2]->value);
+    answer(&w, 0, SEND_DONE, "");
+    flush(&w, v[1]);
+    flush(&w, v[2]);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void a_run_that_is_held_until_its_deadline_fails(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    notifier_hold(w.nt, w.now, true);
+    advance(&w, 80000);
+    EXPECT(&w, "@75000 failed");
+    assert_string_equal(w.error, "context deadline exceeded");
+    assert_int_equal(total(&w) + failed(&w, "contextDeadlineExceeded"), 0);
+    end(&w);
+}
+
+/* ---- Ends ---- */
+
+static void the_errors_of_all_integrations_are_one_line_each(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    answer(&w, 1, SEND_FAIL, "no");
+    assert_int_equal(outcome(&w), -1);
+    advance(&w, 60000);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
+    EXPECT(&w, "@0 attempt 1; attempt 1; refused; @60000 refused; failed");
+    assert_string_equal(
+        w.error,
+        "r/webhook[1]: notify retry canceled due to unrecoverable error after 1 attempts: no\n"
+        "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
+    end(&w);
+}
+
+static void flushes_are_done_in_order_but_for_those_that_are_abandoned(void **state)
+{
+    (void)state;
+    for (size_t gone = 0; gone < 3; gone++) {
+        struct world w;
+        struct notify_flush *f[4];
+        begin(&w, 0);
+        for (size_t i = 0; i < 4; i++) {
+            if (i == 3)
+                notifier_abandon(w.nt, f[gone], &w.out);
+            f[i] = flush(&w, put(&w, "A", HOUR_MS));
+        }
+        for (size_t i = 0; i < 4; i++)
+            if (i != gone) {
+                assert_ptr_equal(notifier_done(w.nt), f[i]);
+                assert_true(notify_flush_ok(f[i]) && notify_flush_owner(f[i]) == &w);
+            }
+        assert_null(notifier_done(w.nt));
+        EXPECT(&w, "");
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_abandoned_in_line_lets_the_others_go_on(void **state)
+{
+    (void)state;
+    for (size_t gone = 0; gone < 3; gone++) {
+        struct world w;
+        struct notify_flush *f[4];
+        begin(&w, 0);
+        mark(&w);
+        struct alert_slot *s = put(&w, "A", HOUR_MS);
+        for (size_t i = 0; i < 4; i++) {
+            if (i == 3)
+                notifier_abandon(w.nt, f[gone], &w.out);
+            f[i] = start_flush(&w, &s, 1, NULL, NULL);
+        }
+        advance(&w, 100000);
+        EXPECT(&w, "@0 cancelled");
+        assert_string_equal(w.error, "context canceled");
+        assert_int_equal(outcome(&w) + outcome(&w) + outcome(&w), 3);
+        assert_int_equal(s->refs, 0);
+        end(&w);
+    }
+}
+
+static void an_abandoned_attempt_that_fails_is_not_made_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    mark(&w);
+    notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
+    notifier_cancel_all(w.nt, &w.out);
+    assert_int_equal(w.out.v[0].attempt.id + w.out.v[1].attempt.id,
+                     w.attempts[0].id + w.attempts[1].id);
+    answer(&w, 0, SEND_RETRY, "down");
+    answer(&w, 1, SEND_RETRY, "down");
+    advance(&w, 100000);
+    EXPECT(&w, "@0 attempt 1; attempt 1; cancel; cancel; cancelled");
+    assert_int_equal(failed(&w, "contextCanceled"), 2);
+    end(&w);
+}
+
+/* ---- Metrics ---- */
+
+static void write_sample(void *arg, const struct metric_sample *s)
+{
+    if (!str_starts(str_c(s->desc->name), STR("alertmanager_notification")) || !s->desc->vec_labels)
+        return;
+    buf_c(arg, s->desc->name + STR("alertmanager_notification").n + 1);
+    for (size_t i = 0; i < s->labels_count; i++)
+        buf_printf(arg, " %.*s", STR_ARG(s->label_values[i]));
+    buf_printf(arg, " %g;", s->histogram ? (double)s->histogram->buckets[1] : s->value);
+}
+
+static size_t series(struct world *w, bool named, const char *text)
+{
+    struct metric_registry *r = metric_registry_new();
+    struct buf all = { 0 };
+    size_t n = 0;
+    metric_registry_add(r, named ? notify_metrics_named : notify_metrics,
+                        named ? notify_metrics_named_count : notify_metrics_count,
+                        notifier_stats(w->nt), NULL, NULL);
+    metric_registry_walk(r, write_sample, &all);
+    for (struct str rest = buf_view(&all), line; rest.n && str_split(&rest, ';', &line);)
+        n += str_contains(line, str_c(text));
+    metric_registry_free(r);
+    buf_deinit(&all);
+    return n;
+}
+
+static void every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload(
+    void **state)
+{
+    (void)state;
+    for (int named = 0; named < 2; named++) {
+        struct world w;
+        const size_t each = 4 + SEND_REASONS;
+        begin_with(&w, 2, (struct notify_options){ .receiver_names_in_metrics = named });
+        notifier_configure(w.nt, &w.receivers);
+        assert_int_equal(series(&w, named, named ? "webhook r " : "webhook "), each);
+        assert_int_equal(series(&w, named, " 0"), named ? each : RECEIVER_KINDS * each);
+        assert_true(gauge_get(&notifier_stats(w.nt)->receivers) == 1 &&
+                    gauge_get(&notifier_stats(w.nt)->integrations) == 2);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        result(&w, (struct notify_result){ .verdict = SEND_FAIL,
+                                           .reason = SEND_REASON_AUTH,
+                                           .error = STR("no"),
+                                           .requests = 3,
+                                           .seconds = 2 });
+        static const char *const counted[][2] = {
+            { "_total webhook 2", "_total webhook r 2" },
+            { "requests_total webhook 4", "requests_total webhook r 4" },
+            { "requests_failed_total webhook 1", "requests_failed_total webhook r 1" },
+            { "_failed_total webhook authError 1", "_failed_total webhook r authError 1" },
+            { "latency_seconds webhook 1", "latency_seconds webhook r 1" },
+        };
+        for (size_t reloads = 0; reloads < 2; reloads++, notifier_configure(w.nt, &w.receivers))
+            for (size_t i = 0; i < ARRAY_LEN(counted); i++)
+                assert_int_equal(series(&w, named, counted[i][named]), !(named && reloads));
+        end(&w);
+    }
+}
+
+static void a_step_takes_no_more_runs_than_its_budget(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 3);
+    flush(&w, put(&w, "A", HOUR_MS));
+    for (size_t i = 0; i < 3; i++)
+        answer(&w, i, SEND_RETRY, "no");
+    w.now = mono_add(w.now, 10000);
+    for (size_t i = 1; i <= 3; i++) {
+        notifier_step(w.nt, w.now, wall(&w), 1, &w.out);
+        take_effects(&w);
+        assert_int_equal(w.attempts_count, 3 + i);
+    }
+    end(&w);
+}
+
+/* ---- Events ---- */
+
+/* The types of those that were written, as letters; *last is the last of them. */
+static const char *event_types(const struct event_lines *ev, struct str *last)
+{
+    static char letters[32];
+    enum event_type type;
+    size_t n = 0;
+    for (struct str rest = buf_view(&ev->lines);
+         events_take(&rest, &type, last) && n < sizeof letters - 1;)
+        letters[n++] = event_type_name(type).p[0];
+    letters[n] = 0;
+    return letters;
+}
+
+static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void **state)
+{
+    (void)state;
+    struct world w;
+    struct event_lines ev = { 0 };
+    struct matcher source = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("A") },
+                   target = source;
+    struct str last;
+    char muted[96];
+    target.value = STR("B");
+    begin_with(&w, 1, (struct notify_options){ .events = &ev });
+    inhibitor_free(w.inhibitor);
+    w.inhibitor = inhibitor_new(
+        &(struct inhibit_rule){ STR("n"), { &source, 1 }, { &target, 1 }, NULL, 0 }, 1, w.alerts);
+    struct alert_slot *v[] = { put(&w, "B", HOUR_MS), put(&w, "A", HOUR_MS),
+                               put(&w, "C", HOUR_MS) };
+    inhibitor_put(w.inhibitor, v[1]);
+    silence_all(&w, "B"); /* inhibition comes first */
+    for (size_t i = 0; i < 17; i++)
+        silence_all(&w, "C");
+    struct notify_flush *f = flush_with(&w, v, 3, NULL, NULL);
+    answer(&w, 0, SEND_DONE, "");
+    assert_string_equal(event_types(&ev, &last),
+                        "issssssssssssssssn"); /* sixteen silences at most */
+    (void)snprintf(muted, sizeof muted, "\"mutedAlerts\":[{\"hash\":\"%llu\"},{\"hash\":\"%llu\"}]",
+                   (unsigned long long)v[0]->value->nflog_hash,
+                   (unsigned long long)v[2]->value->nflog_hash);
+    assert_true(str_contains(last, str_c(muted)));
+    assert_true(str_contains(last, STR("\"repeatInterval\":\"3600s\",\"reason\":\"NOTIFY_REASON_"
+                                       "FIRST_NOTIFICATION\",\"flushId\":\"1767225600500\"")));
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_inhibition), 1);
+    size_t n;
+    const struct notify_alert *seen = notify_flush_alerts(f, &n);
+    assert_true(n == 3 && seen[0].muted && !seen[1].muted && seen[2].muted);
+    buf_deinit(&ev.lines);
+    end(&w);
+}
+
+/* ---- What the engine keeps ---- */
+
+static void count_call(void *context)
+{
+    ++*(int *)context;
+}
+
+static void receivers_go_with_their_last_reference(void **state)
+{
+    (void)state;
+    int freed = 0;
+    struct notify_receivers r = { .refs = 1, .context = &freed, .free = count_call };
+    notify_receivers_release(notify_receivers_retain(&r));
+    notify_receivers_release(NULL);
+    assert_int_equal(freed, 0);
+    notify_receivers_release(&r);
+    assert_int_equal(freed, 1);
+    notifier_free(NULL);
+}
+
+static void any_window_of_a_route_may_hold_the_tick(void **state)
+{
+    (void)state;
+    const struct interval_range all_days = { 1, 31 };
+    const struct time_interval items[] = { { .days_of_month = { NULL, 0, true } },
+                                           { .days_of_month = { &all_days, 1, true } } };
+    for (size_t holds = 0; holds < 2; holds++) {
+        struct world w;
+        char name[] = "first";
+        const struct notify_window windows[] = { { str_c(name), items, 1 + holds },
+                                                 { STR("second"), items, 1 + holds } };
+        size_t n;
+        bool ran;
+        begin(&w, 1);
+        const struct notify_flush_spec spec = { .receivers = &w.receivers,
+                                                .timeout_ms = 1,
+                                                .tick = wall(&w),
+                                                .inhibitor = w.inhibitor,
+                                                .active = windows,
+                                                .active_count = 2,
+                                                .mute = windows,
+                                                .mute_count = 2 };
+        struct notify_alert *alert = MEM_NEW(struct notify_alert);
+        alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
+        const struct notify_flush *f = notifier_flush(w.nt, w.now, &spec, alert, 1);
+        step(&w);
+        name[0] = 'x'; /* the flush has copies */
+        const struct str *names = notify_flush_muted_by(f, &n, &ran);
+        assert_true(n == 2 && str_eq(names[0], STR("first")) && str_eq(names[1], STR("second")));
+        assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_mute_time), holds);
+        end(&w);
+    }
+}
+
+static void flushes_under_one_key_end_in_any_order(void **state)
+{
+    (void)state;
+    static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
+    for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
+        struct world w;
+        struct notify_flush *f[3];
+        f[0] = begin_as(&w, 1);
+        for (size_t k = 1; k < 3; k++)
+            f[k] = flush(&w, put(&w, "A", HOUR_MS));
+        for (size_t k = 0; k < 2; k++)
+            notifier_abandon(w.nt, f[orders[i][k] - '0'], &w.out);
+        log_for_a_peer(&w); /* which the one that is left must hear of */
+        assert_int_equal(outcome(&w), 1);
+        assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+        end(&w);
+    }
+}
+
+static void an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t told_ms;
+        bool of_it, released;
+    } cases[] = { { 39999, true, false }, { 40000, true, true }, { 40000, false, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
+        const uint64_t hash = v[0]->value->nflog_hash;
+        const uint64_t ended[] = {
+            hash + 1, hash + 2, hash - 1, hash + 3, cases[i].of_it ? hash : hash + 4,
+            hash - 2, hash + 5
+        };
+        const struct wire_time alive = wall(&w);
+        advance(&w, 60000);
+        alert_store_restored(w.alerts, alive, wall(&w));
+        const struct nflog_entry told = { .group_key = w.group_key,
+                                          .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = ended,
+                                          .resolved_count = ARRAY_LEN(ended) };
+        nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &told, HOUR_MS, &record);
+        flush_with(&w, v, 2, NULL, NULL);
+        assert_int_equal(alert_store_held_count(w.alerts), !cases[i].released);
+        assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
+static void effects_take_their_texts_with_them_at_a_reset(void **state)
+{
+    (void)state;
+    struct notify_out out;
+    memset(&out, 0xFF, sizeof out);
+    notify_out_init(&out);
+    notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
+    notify_out_reset(&out);
+    assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
+                notify_out_add(&out, NOTIFY_HEAR)->bytes.n == 0);
+    notify_out_deinit(&out);
+    notify_out_deinit(&out);
+}
+
+static void a_question_is_asked_anew_when_a_peer_has_said_a_part(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+    flush_with(&w, v, 2, NULL, NULL);
+    advance(&w, 7550);
+    log_for_a_peer(&w);
+    hear(&w, from("a", CLAIM_YES, 1));
+    advance(&w, 50);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @7550 due 2; @7600 attempt 1");
+    end(&w);
+}
+
+static void a_loan_and_an_offer_end_with_the_entry(void **state)
+{
+    (void)state;
+    struct world w;
+    struct claim_message m = from("c", CLAIM_ASK, 8);
+    begin_as(&w, 0);
+    answer(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750);
+    answer(&w, 1, SEND_DONE, "");
+    mark(&w);
+    m.seen = wall(&w);
+    hear(&w, m);
+    EXPECT(&w, "");
+    m.kind = CLAIM_DUE;
+    hear(&w, m);
+    advance(&w, 1);
+    log_for_a_peer(&w);
+    m = from("b", CLAIM_DUE, 9);
+    m.seen = wall(&w);
+    hear(&w, m);
+    EXPECT(&w, "@0 yes 8 to c; @1 yes 9 to b");
+    end(&w);
+}
+
+static void a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", HOUR_MS));
+    notifier_paused(w.nt, w.now);
+    assert_int_equal(until_deadline(&w), 14500);
+    result(&w, (struct notify_result){ .verdict = SEND_DONE, .seconds = 5 });
+    flush(&w, put(&w, "B", HOUR_MS));
+    assert_int_equal(until_deadline(&w), 14500);
+    sender_begins(&w);
+    advance(&w, 14500);
+    notifier_paused(w.nt, w.now); /* what is overdue stays so */
+    assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+    end(&w);
+}
+
+static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change(void **state)
+{
+    (void)state;
+    for (size_t members = 2; members <= 3; members++) {
+        struct world w;
+        begin_as(&w, 1);
+        advance(&w, 15000);
+        sender_begins(&w);
+        advance(&w, 1000);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, members, 1 }, true);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, 1250); /* it stands back, and asks */
+        assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
+        end(&w);
+    }
+}
+
+static void a_step_without_budget_does_nothing(void **state)
+{
+    (void)state;
+    struct world w;
+    size_t n = 9;
+    bool ran = true;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    const struct notify_flush *f = start_flush(&w, &s, 1, NULL, NULL);
+    assert_int_equal(notifier_deadline(w.nt).ms, 0);
+    notifier_step(w.nt, w.now, wall(&w), 0, &w.out);
+    notify_flush_muted_by(f, &n, &ran);
+    assert_true(w.out.n == 0 && n == 0 && !ran);
+    end(&w);
+}
+
+/* Firing alerts of the names 0 to n - 1; mem_free() them. */
+static struct alert_slot **put_many(struct world *w, size_t n)
+{
+    struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
+    for (size_t i = 0; i < n; i++) {
+        char name[24];
+        (void)snprintf(name, sizeof name, "%zu", i);
+        v[i] = put(w, name, HOUR_MS);
+    }
+    return v;
+}
+
+static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ(void **state)
+{
+    (void)state;
+    static const uint64_t masks[] = { UINT64_MAX, 0xFF, 0xFF00000000000000, 0x8000000000010100,
+                                      0xFF00FF };
+    static const size_t sizes[] = { 2, 3, 32, 33, 300 };
+    for (size_t k = 0; k < ARRAY_LEN(masks) * ARRAY_LEN(sizes); k++) {
+        struct world w;
+        struct rng rng;
+        const size_t n = sizes[k % ARRAY_LEN(sizes)];
+        rng_seed(&rng, k);
+        begin(&w, 1);
+        struct alert_slot **v = put_many(&w, n);
+        for (size_t i = 0; i < n; i++)
+            ((struct alert *)(uintptr_t)v[i]->value)->nflog_hash =
+                rng_u64(&rng) & masks[k / ARRAY_LEN(sizes)];
+        flush_with(&w, v, n, NULL, NULL);
+        advance(&w, 0);
+        answer(&w, 0, SEND_DONE, "");
+        for (size_t i = 0; i < n; i += 1 + n / 32)
+            flush(&w, v[i]);
+        flush_with(&w, v + n / 2, n - n / 2, NULL, NULL);
+        advance(&w, 0);
+        assert_int_equal(w.attempts_count, 1);
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(void **state)
+{
+    (void)state;
+    enum { UNSETTLED, WAITING, BACKING_OFF, IN_FLIGHT, OVER, PLACES };
+    for (int place = 0; place < PLACES; place++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 2, place == WAITING, place != UNSETTLED);
+        struct alert_slot *s = put(&w, "A", HOUR_MS);
+        struct notify_flush *f = flush(&w, s);
+        if (place == BACKING_OFF || place == OVER)
+            answer(&w, 0, place == OVER ? SEND_DONE : SEND_RETRY, "down");
+        notifier_abandon(w.nt, f, &w.out);
+        if (place == IN_FLIGHT) {
+            assert_null(notify_flush_owner(f));
+            answer(&w, 0, SEND_DONE, "");
+        }
+        drop_attempts(&w);
+        assert_true(s->refs == 0 && atomic_load(&w.receivers.refs) == 1 && !notifier_done(w.nt));
+        assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+        assert_int_equal(failed(&w, "serverError"), place == BACKING_OFF);
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf entries = { 0 };
+    begin(&w, 2);
+    struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+    answer(&w, 0, SEND_DONE, "");
+    notify_flush_free(w.nt, f);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0 &&
+                notifier_deadline(w.nt).ms == MONO_NEVER.ms);
+    notifier_free(w.nt);
+    w.nt = NULL;
+    struct nflog *peer = nflog_new(HOUR_MS);
+    nflog_log(
+        peer, wall(&w),
+        &(struct nflog_entry){ .group_key = STR("g"), .receiver = { STR("r"), STR("webhook"), 0 } },
+        HOUR_MS, &entries);
+    nflog_replica(w.log).merge(w.log, wall(&w), buf_view(&entries), 1, NULL, NULL);
+    nflog_free(peer);
+    buf_deinit(&entries);
+    end(&w);
+}
+
+/* Of 40 alerts: one for the run, one and a quarter of them to decide, all to ask for silences, all to look again, a
+ * quarter to build. */
+static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t after_ms;
+        bool held;
+        size_t cost;
+    } cases[] = { { 999, false, 1 + 11 },
+                  { 1000, false, 1 + 11 + 40 },
+                  { 999, true, 1 + 11 + 40 + 10 } };
+    for (size_t k = 0; k < 2 * ARRAY_LEN(cases); k++) {
+        struct world w;
+        begin(&w, 2);
+        struct alert_slot **v = put_many(&w, 40);
+        flush_with(&w, v, 40, NULL, NULL);
+        answer(&w, 0, SEND_RETRY, "down");
+        answer(&w, 1, SEND_RETRY, "down");
+        w.now = mono_add(w.now, cases[k / 2].after_ms);
+        notifier_hold(w.nt, w.now, cases[k / 2].held);
+        notifier_hold(w.nt, w.now, false);
+        notifier_step(w.nt, w.now, wall(&w), cases[k / 2].cost + k % 2, &w.out);
+        take_effects(&w);
+        assert_int_equal(w.attempts_count, 3 + k % 2);
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again(void **state)
+{
+    (void)state;
+    struct world w;
+    const struct claim_message yes = from("a", CLAIM_YES, 1);
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot **v = put_many(&w, 8193);
+    flush_with(&w, v, 8193, NULL, NULL);
+    advance(&w, 7500);
+    notifier_hear_claim(w.nt, w.now, &yes, &w.out);
+    step(&w);
+    w.now = mono_add(w.now, 1500);
+    advance(&w, 0);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @9000 due 2; attempt 1");
+    assert_int_equal(w.attempts[0].n->alerts_count, 8193);
+    mem_free(v);
+    end(&w);
+}
+
+static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken(
+    void **state)
+{
+    (void)state;
+    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2",
+                                        "@0 due 3; busy 7 to c for 200",
+                                        "@0 due 3; busy 7 to c for 200" };
+    for (size_t i = 0; i < ARRAY_LEN(then); i++) {
+        struct world w;
+        struct claim_message question = from("c", CLAIM_DUE, 7);
+        begin(&w, 1);
+        peers(&w, 3, 1, true);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+        flush_with(&w, v, 2, NULL, NULL);
+        advance(&w, 15000);
+        const int64_t wait_ms = next_back_off(&w, 500);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, wait_ms - 250);
+        reply(&w, "a", CLAIM_YES, 0);
+        mark(&w);
+        notifier_hold(w.nt, w.now, i == 1);
+        notifier_hold(w.nt, w.now, false);
+        if (i == 2)
+            log_for_a_peer(&w);
+        question.seen = wall(&w);
+        advance(&w, 0);
+        hear(&w, question);
+        advance(&w, i == 0 ? 250 : 0);
+        EXPECT(&w, then[i]);
+        end(&w);
+    }
+}
+
+static void an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf record = { 0 };
+    begin(&w, 2);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 0) };
+    const struct nflog_entry e = { .group_key = w.group_key,
+                                   .receiver = { STR("r"), STR("webhook"), 0 } };
+    nflog_log(w.log, wire_time_add_ms(wall(&w), 60000), &e, HOUR_MS, &record);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_true(w.attempts[0].n->alerts_count == 2 &&
+                w.attempts[1].n->alerts_count == 1); /* which wants no resolved ones */
+    answer(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750);
+    assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
+    buf_deinit(&record);
+    end(&w);
+}
+
+static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096(void **state)
+{
+    (void)state;
+    struct world w;
+    char name[16];
+    begin(&w, 1);
+    for (size_t n = 1; n <= 4097; n++) {
+        (void)snprintf(name, sizeof name, "r%zu", n);
+        w.receiver.name = str_c(name);
+        answers_in(&w, 0.5);
+        drop_attempts(&w);
+        if (n < 4096)
+            continue;
+        notifier_configure(w.nt, &w.receivers);
+        struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+        assert_int_equal(until_deadline(&w), n == 4096 ? 7500 : 14500);
+        notify_flush_free(w.nt, f);
+    }
+    end(&w);
+}
+
+static void what_is_over_is_not_woken_and_what_waits_behind_it_is(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    peers(&w, 1, 0, false);
+    flush(&w, put(&w, "A", HOUR_MS));
+    w.timeout_ms = 1;
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 1);
+    peers(&w, 1, 0, true);
+    step(&w);
+    assert_int_equal(outcome(&w), 0);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
+static void a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_with(&w, 1, (struct notify_options){ .peer_timeout_ms = 1 });
+    peers(&w, 2, 1, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    for (int ms = 0; ms < 2; ms++) {
+        w.now = mono_add(w.now, 1);
+        step(&w);
+    }
+    assert_int_equal(w.attempts_count, 1);
+    EXPECT(&w, "@1 due 1; @2 attempt 1");
+    end(&w);
+}
+
+static void no_question_has_the_number_of_none(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    w.nt->last_serial = UINT32_MAX;
+    advance(&w, 7500);
+    EXPECT(&w, "@7500 due 1");
+    end(&w);
+}
+
+static void a_flush_needs_no_more_scratch_than_the_one_before(void **state)
+{
+    (void)state;
+    struct world w;
+    size_t used[3];
+    begin(&w, 1);
+    for (size_t i = 0; i < 3; i++) {
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        used[i] = w.nt->scratch.used_bytes;
+    }
+    assert_int_equal(used[1], used[2]);
+    end(&w);
+}
+
+static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void **state)
+{
+    (void)state;
+    for (size_t tries = 2; tries <= 3; tries++) {
+        struct world w;
+        begin(&w, 1);
+        assert_true(new_group_tries(&w, 99));
+        for (size_t i = 1; i < tries; i++) {
+            answer(&w, i - 1, SEND_RETRY, "down");
+            advance(&w, until_deadline(&w));
+        }
+        advance(&w, 2000); /* longer than its next back-off */
+        for (int i = (int)tries - 1; i <= 16;
+             i++) { /* the last of them takes what is allowed to the fresh */
+            assert_true(new_group_tries(&w, i));
+            answer(&w, w.attempts_count - 1, SEND_RETRY, "down");
+        }
+        const size_t before = w.attempts_count;
+        answer(&w, tries - 1, SEND_RETRY, "down");
+        assert_int_equal(w.attempts_count - before, tries == 3);
+        end(&w);
+    }
+}
+
+static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there(
+    void **state)
+{
+    (void)state;
+    static const struct {
+        bool claims, absent; /* of the first of three; the second is plain */
+        const char *then;
+    } cases[] = { { false, false, "@30000 attempt 1" },
+                  { false, true, "@7500 due 1" },
+                  { true, false, "@22500 due 1" } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct claim_member v[] = { { STR("a"), false, false },
+                                    { STR("b"), false, false },
+                                    abc[2] };
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
+        v[0] = (struct claim_member){ STR("a"), cases[i].claims, cases[i].absent };
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, until_deadline(&w));
+        EXPECT(&w, cases[i].then);
+        end(&w);
+    }
+}
+
+static void who_is_not_among_the_members_asks_nobody(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 2, 2, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    hear(&w, from("a", CLAIM_DUE, 1));
+    advance(&w, 30000);
+    EXPECT(&w, "@30000 attempt 1");
+    end(&w);
+}
+
+static void a_lender_that_is_missing_has_a_third_of_the_time_to_answer(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    notifier_set_peers(w.nt, w.now,
+                       &(struct claim_members){
+                           (struct claim_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
+                       true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 500);
+    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+    end(&w);
+}
+
+static void each_attempt_is_overdue_and_begun_on_its_own(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 15000);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_false(atomic_load(&w.attempts[1].n->begun));
+    answer(&w, 1, SEND_RETRY, "down");
+    EXPECT(&w,
+           "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
+    end(&w);
+}
+
+static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 1000);
+    log_for_a_peer(&w);
+    advance(&w, 20000);
+    EXPECT(&w, "@0 attempt 1; @1000 withdraw; @14500 hangs; fail 0");
+    end(&w);
+}
+
+static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
+    const struct wire_time alive = wall(&w);
+    advance(&w, 60000);
+    alert_store_restored(w.alerts, alive, wall(&w));
+    flush(&w, v[0]);
+    assert_true(outcome(&w) == 1 && w.attempts_count == 0);
+    flush_with(&w, v, 2, NULL, NULL);
+    for (size_t i = 0; i < 2; i++) {
+        assert_true(w.attempts[i].n->alerts_count == 2 && !w.attempts[i].n->alerts[0].resolved);
+        answer(&w, i, SEND_DONE, "");
+    }
+    flush(&w, v[0]); /* the group still fires */
+    put(&w, "A", HOUR_MS);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route(
+    void **state)
+{
+    (void)state;
+    struct world w;
+    struct event_lines ev = { 0 };
+    struct str last;
+    struct label group = { STR("g"), STR("1") }, route = { STR("r"), STR("2") };
+    struct matcher m = { .op = MATCH_EQ, .name = STR("team"), .value = STR("db") };
+    begin_with(&w, 1, (struct notify_options){ .events = &ev });
+    const struct notify_flush_spec spec = { .receivers = &w.receivers,
+                                            .timeout_ms = 1,
+                                            .inhibitor = w.inhibitor,
+                                            .group_labels = { &group, 1 },
+                                            .route_labels = { &route, 1 },
+                                            .matchers = &(struct matchers){ &m, 1 } };
+    struct notify_alert *alert = MEM_NEW(struct notify_alert);
+    alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
+    notifier_flush(w.nt, w.now, &spec, alert, 1);
+    group.value = route.value = STR("changed");
+    step(&w);
+    assert_true(str_eq(labels_get(w.attempts[0].n->group_labels, STR("g")), STR("1")));
+    assert_true(str_eq(labels_get(w.attempts[0].n->route_labels, STR("r")), STR("2")));
+    answer(&w, 0, SEND_DONE, "");
+    assert_string_equal(event_types(&ev, &last), "n");
+    assert_true(str_contains(last, STR("\"pattern\":\"db\"")));
+    buf_deinit(&ev.lines);
+    end(&w);
+}
+
+static void an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 60000);
+    mark(&w);
+    answer(&w, 0, SEND_DONE, "");
+    answer(&w, 1, SEND_RETRY, "down");
+    EXPECT(&w, "@0 sent; record; refused; failed");
+    end(&w);
+}
+
+static void what_ends_with_its_configuration_says_nothing_of_an_outage(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
+    assert_true(new_group_tries(&w, 1));
+    answer(&w, 1, SEND_RETRY, "down");
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 2);
+    assert_true(new_group_tries(&w, 2));
+    answer(&w, 2, SEND_DONE, ""); /* this one wakes who waits, and ends it */
+    assert_true(w.attempts_count == 4 && w.nt->outages.count == 0);
+    end(&w);
+}
+
+static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight(
+    void **state)
+{
+    (void)state;
+    for (int queued = 0; queued < 2; queued++) {
+        struct world w;
+        begin(&w, 2);
+        struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_RETRY, "down");
+        notifier_hold(w.nt, w.now, queued);
+        notifier_hold(w.nt, w.now, false);
+        notifier_abandon(w.nt, f, &w.out);
+        assert_int_equal(notifier_next_turn(w.nt).ms, MONO_NEVER.ms);
+        peers(&w, 2, 0, true);
+        log_for_a_peer(&w);
+        assert_true(new_group_tries(&w, 1));
+        answer(&w, 2, SEND_DONE, "");
+        advance(&w, 5000);
+        assert_int_equal(w.attempts_count, 4);
+        end(&w);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(success_is_logged_and_not_said_again),
+        cmocka_unit_test(retries_back_off_and_count_from_the_attempts_start),
+        cmocka_unit_test(unrecoverable_error_ends_the_flush),
+        cmocka_unit_test(deadline_ends_the_retries_with_the_last_error),
+        cmocka_unit_test(deadline_without_an_error_is_the_contexts),
+        cmocka_unit_test(one_failing_integration_does_not_undo_the_other),
+        cmocka_unit_test(without_send_resolved_the_log_is_written_and_nothing_sent),
+        cmocka_unit_test(receiver_data_is_carried_from_entry_to_entry_and_begins_anew),
+        cmocka_unit_test(silenced_alerts_are_left_out_and_a_group_of_them_ends_well),
+        cmocka_unit_test(ack_stops_repeats_until_it_expires),
+        cmocka_unit_test(ack_keeps_the_resolved_notification),
+        cmocka_unit_test(ack_does_not_hold_back_other_alerts_of_the_group),
+        cmocka_unit_test(time_windows_mute_and_say_which),
+        cmocka_unit_test(unsettled_cluster_waits_until_it_is_settled_or_too_late),
+        cmocka_unit_test(position_delays_and_an_entry_from_a_peer_suppresses),
+        cmocka_unit_test(hundreds_of_members_hold_a_notification_back_for_two_minutes_at_most),
+        cmocka_unit_test(first_in_line_asks_nobody_and_says_nothing),
+        cmocka_unit_test(who_is_silent_holds_nobody_back),
+        cmocka_unit_test(lender_that_was_silent_is_asked_once_more_when_it_is_missing),
+        cmocka_unit_test(who_is_told_that_another_tries_waits_for_that_one),
+        cmocka_unit_test(failure_of_a_peer_is_an_offer),
+        cmocka_unit_test(who_has_nothing_to_say_asks_nothing_and_leaves_nothing_behind),
+        cmocka_unit_test(lender_lends_its_turn_to_one_at_a_time),
+        cmocka_unit_test(lender_asks_who_has_its_turn_before_it_takes_it_back),
+        cmocka_unit_test(lender_that_was_paused_looks_round_before_it_lends),
+        cmocka_unit_test(attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first),
+        cmocka_unit_test(attempt_that_its_flush_ends_without_an_answer_hung),
+        cmocka_unit_test(attempt_does_not_hang_while_the_receiver_answers_others),
+        cmocka_unit_test(attempt_that_stands_in_line_does_not_hang),
+        cmocka_unit_test(who_is_asked_and_knows_that_it_was_said_sends_the_entry),
+        cmocka_unit_test(stranger_is_not_answered),
+        cmocka_unit_test(entry_from_a_peer_ends_the_wait),
+        cmocka_unit_test(attempt_that_hangs_is_called_off_when_a_peer_has_said_it),
+        cmocka_unit_test(success_that_crossed_another_message_is_told_again),
+        cmocka_unit_test(so_is_one_that_hung_and_was_answered_during_a_pause),
+        cmocka_unit_test(attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure),
+        cmocka_unit_test(pause_does_not_make_an_attempt_hang),
+        cmocka_unit_test(who_waits_hears_of_a_silence),
+        cmocka_unit_test(while_held_nothing_begins),
+        cmocka_unit_test(dedup_is_asked_again_before_every_retry),
+        cmocka_unit_test(abandoned_attempt_is_still_logged_and_blocks_its_key),
+        cmocka_unit_test(abandoned_flush_that_waits_ends_at_once),
+        cmocka_unit_test(resolved_alert_of_a_notification_has_its_last_end),
+        cmocka_unit_test(refusal_of_a_borrowed_turn_does_not_use_up_the_own),
+        cmocka_unit_test(borrowed_turn_that_hangs_makes_way_for_the_own),
+        cmocka_unit_test(held_alert_whose_end_a_peer_has_told_is_over),
+        cmocka_unit_test(alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news),
+        cmocka_unit_test(who_fails_slowly_lets_each_of_the_others_try_first),
+        cmocka_unit_test(who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next),
+        cmocka_unit_test(end_of_what_fires_again_when_the_turn_comes_is_not_told),
+        cmocka_unit_test(
+            group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told),
+        cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
+        cmocka_unit_test(
+            before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
+        cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
+        cmocka_unit_test(a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends),
+        cmocka_unit_test(a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near),
+        cmocka_unit_test(in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to),
+        cmocka_unit_test(a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it),
+        cmocka_unit_test(so_does_one_that_has_just_settled),
+        cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
+        cmocka_unit_test(
+            when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
+        cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),
+        cmocka_unit_test(with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie),
+        cmocka_unit_test(a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds),
+        cmocka_unit_test(an_attempt_is_overdue_by_what_the_receiver_usually_takes),
+        cmocka_unit_test(without_a_peer_timeout_an_attempt_has_upstreams),
+        cmocka_unit_test(an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long),
+        cmocka_unit_test(a_receiver_hangs_until_it_says_anything_and_both_is_told_once),
+        cmocka_unit_test(a_way_that_hangs_offers_its_turn_once_and_borrows_none),
+        cmocka_unit_test(a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up),
+        cmocka_unit_test(an_attempt_that_hangs_makes_way_for_the_group_after_a_reload),
+        cmocka_unit_test(the_back_off_grows_by_half_up_to_a_minute),
+        cmocka_unit_test(
+            after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four),
+        cmocka_unit_test(a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others),
+        cmocka_unit_test(a_notification_has_the_group_and_its_notice_the_first_alerts),
+        cmocka_unit_test(receiver_data_of_every_kind_comes_back),
+        cmocka_unit_test(
+            a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order),
+        cmocka_unit_test(a_retry_leaves_out_what_was_silenced_a_second_after_it_looked),
+        cmocka_unit_test(a_peers_newer_entry_makes_a_run_look_at_its_alerts_again),
+        cmocka_unit_test(an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part),
+        cmocka_unit_test(a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt),
+        cmocka_unit_test(after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew),
+        cmocka_unit_test(a_flush_that_is_held_halfway_begins_again),
+        cmocka_unit_test(a_run_that_is_held_until_its_deadline_fails),
+        cmocka_unit_test(the_errors_of_all_integrations_are_one_line_each),
+        cmocka_unit_test(flushes_are_done_in_order_but_for_those_that_are_abandoned),
+        cmocka_unit_test(a_flush_that_is_abandoned_in_line_lets_the_others_go_on),
+        cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
+        cmocka_unit_test(
+            every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
+        cmocka_unit_test(a_step_takes_no_more_runs_than_its_budget),
+        cmocka_unit_test(what_mutes_an_alert_is_told_and_a_notification_names_the_muted),
+        cmocka_unit_test(receivers_go_with_their_last_reference),
+        cmocka_unit_test(any_window_of_a_route_may_hold_the_tick),
+        cmocka_unit_test(flushes_under_one_key_end_in_any_order),
+        cmocka_unit_test(an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another),
+        cmocka_unit_test(effects_take_their_texts_with_them_at_a_reset),
+        cmocka_unit_test(a_question_is_asked_anew_when_a_peer_has_said_a_part),
+        cmocka_unit_test(a_loan_and_an_offer_end_with_the_entry),
+        cmocka_unit_test(
+            a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
+        cmocka_unit_test(a_lender_that_was_silent_is_waited_for_again_when_the_members_change),
+        cmocka_unit_test(a_step_without_budget_does_nothing),
+        cmocka_unit_test(a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ),
+        cmocka_unit_test(a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands),
+        cmocka_unit_test(
+            a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
+        cmocka_unit_test(a_run_is_charged_by_the_alerts_that_it_looks_at),
+        cmocka_unit_test(a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again),
+        cmocka_unit_test(
+            who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken),
+        cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
+        cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
+        cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
+        cmocka_unit_test(a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin),
+        cmocka_unit_test(no_question_has_the_number_of_none),
+        cmocka_unit_test(a_flush_needs_no_more_scratch_than_the_one_before),
+        cmocka_unit_test(the_first_three_tries_of_a_group_do_not_wait_behind_later_ones),
+        cmocka_unit_test(
+            a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there),
+        cmocka_unit_test(who_is_not_among_the_members_asks_nobody),
+        cmocka_unit_test(a_lender_that_is_missing_has_a_third_of_the_time_to_answer),
+        cmocka_unit_test(each_attempt_is_overdue_and_begun_on_its_own),
+        cmocka_unit_test(
+            an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once),
+        cmocka_unit_test(a_held_alert_is_logged_as_firing_and_is_no_news),
+        cmocka_unit_test(
+            a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
+        cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
+        cmocka_unit_test(what_ends_with_its_configuration_says_nothing_of_an_outage),
+        cmocka_unit_test(
+            a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,94 @@
+/* Who is asked for a token, and how. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "io/auth/cloud_token.h"
+
+static struct str nothing(void *arg, const char *name)
+{
+    (void)arg;
+    (void)name;
+    return STR_EMPTY;
+}
+
+static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
+{
+    if (!arg)
+        return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
+    *text = *(const struct str *)arg;
+    return true;
+}
+
+static struct token_world world(struct arena *a, struct str *file)
+{
+    return (struct token_world){ .arena = a,
+                                 .now = { 1700000000, 0 },
+                                 .id = STR("id"),
+                                 .arg = file,
+                                 .environment = nothing,
+                                 .read_file = read_file };
+}
+
+static void entra_is_asked_with_a_secret_a_token_or_as_a_machine(void **state)
+{
+    struct arena a;
+    struct token_request q;
+    struct err err = { 0 };
+    struct str token = STR("projected");
+    struct azuread_identity i = { .client_id = STR("c"),
+                                  .tenant_id = STR("t"),
+                                  .client_secret = STR("s&s"),
+                                  .token_file_path = STR("f") };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct token_world w = world(&a, &token);
+    assert_true(token_request_azure(
+        &w, &(struct azuread_config){ .oauth = &i, .cloud = STR("AzurePublic") }, &q, &err));
+    assert_true(str_eq(q.url, STR("https://login.microsoftonline.com/t/oauth2/v2.0/token")));
+    assert_true(str_contains(q.form, STR("client_secret=s%26s")));
+    assert_true(token_request_azure(
+        &w, &(struct azuread_config){ .workload_identity = &i, .cloud = STR("AzureChina") }, &q,
+        &err));
+    assert_true(str_contains(q.form, STR("client_assertion=projected")));
+    assert_true(token_request_azure(
+        &w, &(struct azuread_config){ .managed_identity = &i, .cloud = STR("AzurePublic") }, &q,
+        &err));
+    assert_true(q.machine && q.form.n == 0 && str_contains(q.url, STR("client_id=c")));
+    arena_deinit(&a);
+}
+
+static void google_is_asked_by_what_the_file_says(void **state)
+{
+    struct arena a;
+    struct token_request q;
+    struct err err = { 0 };
+    struct str user = STR("{\"type\":\"authorized_user\",\"client_id\":\"c\",\"client_secret\":"
+                          "\"s\",\"refresh_token\":\"r\"}");
+    struct str odd = STR("{\"type\":\"external_account\"}");
+    const struct google_identity c = { .credentials_file = STR("file") };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct token_world w = world(&a, &user);
+    assert_true(token_request_google(&w, &c, &q, &err));
+    assert_true(str_contains(q.form, STR("refresh_token=r")));
+    w = world(&a, &odd);
+    assert_false(token_request_google(&w, &c, &q, &err));
+    assert_true(str_contains(err_text(&err), STR("external_account")));
+    w = world(&a, NULL);
+    assert_false(token_request_google(&w, &c, &q, &err));
+    assert_true(token_request_google(&w, &(struct google_identity){ 0 }, &q, &err));
+    assert_true(q.machine);
+    arena_deinit(&a);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(entra_is_asked_with_a_secret_a_token_or_as_a_machine),
+        cmocka_unit_test(google_is_asked_by_what_the_file_says),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,79 @@
+/* Parameters are found wherever a client puts them, in the order of Go's Request.Form. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "io/http/message.h"
+
+#define URLENCODED "application/x-www-form-urlencoded"
+#define PARTS      "multipart/form-data; boundary=cut"
+#define PART(name) "--cut\r\nContent-Disposition: form-data; name=\"" name "\"\r\n\r\n"
+
+static void check(const char *method, const char *type, const char *body, const char *want)
+{
+    struct arena a;
+    struct http_params ps;
+    struct buf got = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct http_header h[] = { { STR("Content-Type"), str_c(type) } };
+    const struct http_request req = { .method = str_c(method),
+                                      .headers = h,
+                                      .headers_count = 1,
+                                      .query = STR("a=query"),
+                                      .body = str_c(body),
+                                      .arena = &a };
+    http_request_params(&req, &ps);
+    for (size_t i = 0; i < ps.n; i++)
+        buf_printf(&got, "%s%.*s=%.*s", i ? " " : "", STR_ARG(ps.v[i].name),
+                   STR_ARG(ps.v[i].value));
+    if (ps.fault.n)
+        buf_printf(&got, " (%.*s)", STR_ARG(ps.fault));
+    assert_string_equal(got.p, want);
+    buf_deinit(&got);
+    arena_deinit(&a);
+}
+
+static void a_form_comes_before_the_query_and_parts_behind_it(void **state)
+{
+    (void)state;
+    check("POST", URLENCODED, "a=form&b=2", "a=form b=2 a=query");
+    check("PUT", "Application/X-WWW-Form-Urlencoded; charset=UTF-8", "a=form", "a=form a=query");
+    check("POST", URLENCODED "; charset", "a=form",
+          "a=form a=query (mime: invalid media parameter)");
+    check("POST", "a/", "a=form", "a=query (mime: expected token after slash)");
+    check("GET", URLENCODED, "a=form", "a=query");
+    check("POST", "text/plain", "a=form", "a=query");
+    check("GET", PARTS, PART("a") "part\r\n--cut--\r\n",
+          "a=query a=part"); /* Go does not ask for the method here */
+    check("POST", PARTS, PART("a") "part\r\n" PART("b") "2\r\n--cut--\r\n", "a=query a=part b=2");
+}
+
+static void parts_are_read_as_they_come(void **state)
+{
+    (void)state;
+    check("POST", PARTS, "preamble\r\n" PART("x") "two\r\nlines\r\n--cut--",
+          "a=query x=two\r\nlines");
+    check("POST", PARTS, PART("x") "\r\n--cut--", "a=query x=");
+    check("POST", PARTS, "--cut\nContent-Disposition: form-data; name=x\n\n1\n--cut--\n",
+          "a=query x=1");
+    check("POST", PARTS,
+          "--cut\r\ncontent-disposition: form-data; name=f; filename=f.txt\r\n\r\nfile\r\n--cut--",
+          "a=query");
+    check("POST", PARTS, PART("x") "1\r\n--cuts\r\n--cut \r\n\r\n\r\n--cut--",
+          "a=query x=1\r\n--cuts");
+    check("POST", PARTS, PART("x") "no end", "a=query (multipart: NextPart: EOF)");
+    check("POST", PARTS, "--cut", "a=query (multipart: NextPart: EOF)");
+    check("POST", PARTS, "", "a=query");
+    check("POST", "multipart/form-data", PART("x") "1\r\n--cut--", "a=query");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_form_comes_before_the_query_and_parts_behind_it),
+        cmocka_unit_test(parts_are_read_as_they_come),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,107 @@
+#include "io/http/response_parser.h"
+
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+/* What an answer says, read in pieces of `step`: "status keep-alive body", or the error. */
+static void expect(const char *bytes, size_t step, bool ends, const char *said)
+{
+    struct http_answer a = { 0 };
+    struct str rest = str_c(bytes), piece;
+    struct buf body = { 0 }, got = { 0 };
+    struct err err = { 0 };
+    enum http_answer_state state = HTTP_ANSWER_MORE;
+    http_answer_begin(&a);
+    while (rest.n && state == HTTP_ANSWER_MORE) {
+        struct str part = str_sub(rest, 0, step);
+        rest = str_from(rest, part.n);
+        while ((state = http_answer_take(&a, &part, &piece, &err)) == HTTP_ANSWER_PIECE)
+            buf_str(&body, piece);
+    }
+    bool ok = state == HTTP_ANSWER_DONE ||
+              (state == HTTP_ANSWER_MORE && ends && http_answer_end(&a, &err));
+    if (ok)
+        buf_printf(&got, "%d %s %.*s", a.status, a.keep_alive ? "stays" : "goes",
+                   STR_ARG(buf_view(&body)));
+    else
+        buf_printf(&got, "%s", err.text);
+    assert_string_equal(got.p, said);
+    buf_deinit(&body);
+    buf_deinit(&got);
+    http_answer_deinit(&a);
+}
+
+static void bodies_end_where_the_head_says(void **state)
+{
+    (void)state;
+    for (size_t step = 1; step < 80; step += 13) {
+        expect("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", step, false, "200 stays hello");
+        expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: "
+               "chunked\r\n\r\n3\r\nhel\r\n2;x\r\nlo\r\n0\r\nT: t\r\n\r\n",
+               step, false, "200 stays hello");
+        expect("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n",
+               step, false, "204 goes ");
+        expect("HTTP/1.0 200 OK\n\nhello", step, true, "200 goes hello");
+    }
+}
+
+static void heads_are_read_as_leniently_as_in_go(void **state)
+{
+    (void)state;
+    for (size_t step = 1; step < 80; step += 13) {
+        expect("HTTP/1.1 200 OK\r\nX: a\r\n b\r\nContent-Length:\r\n\t2\r\n\r\nhello", step, false,
+               "200 stays he");
+        expect("HTTP/1.1  200  OK\r\n\r\nhello", step, true, "200 goes hello");
+        expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: "
+               "chunked\r\n\r\n0000000000000002\r\nhe\r\n0\r\n\r\n",
+               step, false, "200 stays he");
+        expect("HTTP/2.0 200\r\n\r\nhello", step, true, "200 goes hello");
+        expect("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nhello", step, true,
+               "200 goes hello");
+    }
+}
+
+static void expect_too_much(const char *first, const char *repeated)
+{
+    struct buf b = { 0 };
+    buf_c(&b, first);
+    while (b.n < 2 * HTTP_HEAD_BYTES_MAX)
+        buf_c(&b, repeated);
+    buf_byte(&b, '\0');
+    expect(b.p, 4096, false, "net/http: server response headers exceeded 1048576 bytes; aborted");
+    buf_deinit(&b);
+}
+
+static void heads_before_the_answer_and_trailers_have_an_end(void **state)
+{
+    (void)state;
+    expect_too_much("", "HTTP/1.1 100 Continue\r\n\r\n");
+    expect_too_much("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n", "T: t\r\n");
+}
+
+static void what_breaks_off_reads_as_in_go(void **state)
+{
+    (void)state;
+    expect("", 1, true, "EOF");
+    expect("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 99, true, "unexpected EOF");
+    expect("HTTP/1.1 200 OK\r\nContent-", 99, true,
+           "net/http: HTTP/1.x transport connection broken: malformed MIME header: missing colon: "
+           "\"Content-\"");
+    expect("SSH-2.0-OpenSSH\r\n\r\n", 99, true,
+           "net/http: HTTP/1.x transport connection broken: malformed HTTP response "
+           "\"SSH-2.0-OpenSSH\"");
+    expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n", 99, true,
+           "invalid byte in chunk length");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(bodies_end_where_the_head_says),
+        cmocka_unit_test(heads_are_read_as_leniently_as_in_go),
+        cmocka_unit_test(heads_before_the_answer_and_trailers_have_an_end),
+        cmocka_unit_test(what_breaks_off_reads_as_in_go),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

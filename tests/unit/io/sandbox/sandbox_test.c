@@ -1,0 +1,145 @@
+/* What an intruder would try, each time in a child: a sandbox is for good. */
+#include "io/sandbox/sandbox.h"
+
+#include "io/os/fs_posix.h"
+#include "io/os/thread.h"
+#include "io/sandbox/file_broker.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/ptrace.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "lib/skip.h"
+
+enum { NOT_OFFERED = 1 }; /* any other exit code is the line that did not hold */
+#define HOLDS(what)       ((what) ? (void)0 : _exit(__LINE__))
+#define FAILS(call, code) HOLDS((call) < 0 && errno == (code))
+
+static void in_a_child(void (*attempts)(struct err *err))
+{
+    char folder[] = "/tmp/tocsin-sandbox-XXXXXX";
+    struct err err = { 0 };
+    int status;
+    assert_non_null(mkdtemp(folder));
+    pid_t pid = fork();
+    if (pid == 0) {
+        HOLDS(chdir(folder) == 0);
+        attempts(&err);
+        _exit(0);
+    }
+    assert_int_equal(waitpid(pid, &status, 0), pid);
+    assert_true(fs_remove_tree(fs_posix(), str_c(folder), &err));
+    assert_true(WIFEXITED(status));
+    if (WEXITSTATUS(status) == NOT_OFFERED)
+        SKIP_BECAUSE("the kernel has no Landlock or no seccomp");
+    assert_int_equal(WEXITSTATUS(status), 0);
+}
+
+static bool is_log(void *arg, struct str path)
+{
+    (void)arg;
+    return str_ends(path, STR("log"));
+}
+
+static void try_files(struct err *err)
+{
+    const struct str data = STR("data");
+    HOLDS(mkdir("data", 0700) == 0 && mkdir("disk", 0700) == 0 &&
+          symlink("../disk", "data/wal") == 0 && creat("config", 0600) >= 0);
+    HOLDS(porter_start(is_log, NULL, err));
+    if (!sandbox_files(&data, 1, err))
+        _exit(NOT_OFFERED);
+    HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 &&
+          link("data/a", "data/d/a") == 0 && truncate("data/a", 1) == 0);
+    HOLDS(creat("data/wal/0", 0600) >= 0 && open("config", O_RDONLY) >= 0);
+    FAILS(open("config", O_WRONLY), EACCES);
+    FAILS(unlink("config"), EACCES);
+    FAILS(creat("log", 0600), EACCES);
+    FAILS(mkdir("other", 0700), EACCES); /* nor "data", were it gone */
+    FAILS(symlink("../config", "data/log"), EACCES);
+    HOLDS(link("config", "data/log") < 0);
+    FAILS(porter_open("config"), EACCES);
+    FAILS(porter_open("no/log"), ENOENT);
+    HOLDS(write(porter_open("log"), "x", 1) == 1);
+    porter_stop();
+    FAILS(porter_open("log"), EACCES);
+}
+
+static void nothing_is_written_but_data_and_logs(void **state)
+{
+    (void)state;
+    in_a_child(try_files);
+}
+
+static void try_on_a_thread(void *arg)
+{
+    (void)arg;
+    FAILS(execl("/nothing", "nothing", (char *)NULL), EPERM);
+}
+
+static void try_calls(struct err *err)
+{
+    struct thread t = { 0 };
+    if (!sandbox_calls(err))
+        _exit(NOT_OFFERED);
+    HOLDS(thread_start(&t, "intruder", try_on_a_thread, NULL, err));
+    thread_join(&t);
+    FAILS(fork(), EPERM);
+    FAILS(ptrace(PTRACE_TRACEME, 0, NULL, NULL), EPERM);
+    FAILS(unshare(0), EPERM);
+    FAILS(chmod(".", 0777), EPERM);
+    FAILS(syscall(463, -1, NULL, 0, NULL, NULL, 0), ENOSYS); /* setxattrat: an ACL is a mode, too */
+    FAILS(syscall(SYS_removexattr, ".", "system.posix_acl_access"), EPERM);
+    FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
+    FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
+    FAILS(mknod("program", S_IFREG | 04755, 0), EPERM);
+    HOLDS(open("file", O_CREAT | O_WRONLY, 0755) >= 0 &&
+          syscall(SYS_openat, AT_FDCWD, "file", O_RDONLY, 04755) >= 0);
+}
+
+static void threads_start_and_programs_do_not(void **state)
+{
+    (void)state;
+    in_a_child(try_calls);
+}
+
+static void try_what_is_left(struct err *err)
+{
+    const struct str data = STR("data");
+    HOLDS(mkdir("data", 0700) == 0 && creat("secret", 0600) >= 0);
+    if (!sandbox_files(&data, 1, err) || !sandbox_calls(err))
+        _exit(NOT_OFFERED);
+    HOLDS(open("secret", O_RDONLY) >= 0 && socket(AF_INET, SOCK_STREAM, 0) >= 0);
+    HOLDS(kill(getppid(), SIGCONT) == 0 && utimensat(AT_FDCWD, "secret", NULL, 0) == 0);
+}
+
+static void reading_sockets_signals_and_times_are_not_confined(void **state)
+{
+    (void)state;
+    in_a_child(try_what_is_left);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nothing_is_written_but_data_and_logs),
+        cmocka_unit_test(threads_start_and_programs_do_not),
+        cmocka_unit_test(reading_sockets_signals_and_times_are_not_confined),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

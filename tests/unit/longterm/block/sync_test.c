@@ -1,0 +1,160 @@
+/* What is asked of a bucket for its blocks, what is found there, and what failures leave. */
+#include "longterm/block/bucketblocks.h"
+
+#include "lib/spy_blocks.h"
+
+static struct bucket_blocks all;
+
+static void say_failure(bool ok, const struct err *err)
+{
+    if (!ok)
+        scenario_say_err(err);
+}
+
+/* sync [--parallel] [--sizes] [--quiet] */
+static void sync_blocks(void)
+{
+    static char reads[] = "reads";
+    struct err err;
+    say_failure(bucket_blocks_sync(&all, site.bucket,
+                                   scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
+                &err);
+    for (size_t i = 0; i < all.n && scenario_has("sizes"); i++)
+        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text,
+                     (unsigned long long)all.v[i]->size_bytes, spy_time(all.v[i]->modified_ms));
+    if (!scenario_has("quiet"))
+        spy_blocks_say(&all);
+}
+
+static void say_and_free(struct buf *line)
+{
+    scenario_say("%s", line->n ? line->p : "none");
+    buf_deinit(line);
+}
+
+/* accepts NOW, with a filter's options; --keep=LABEL --matching=REGEX */
+static void accepts(void)
+{
+    const struct str label = scenario_option("keep");
+    struct relabel_rule rule = { .source_labels = &label,
+                                 .source_labels_count = 1,
+                                 .regex_text = scenario_option("matching"),
+                                 .has_regex = true,
+                                 .action_text = STR("keep"),
+                                 .has_action = true };
+    struct block_filter f = spy_filter();
+    const wall_ms now = scenario_ms(scenario_word(1));
+    struct buf line = { 0 };
+    struct err err;
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
+    f.rules = &rule;
+    f.rules_count = label.n > 0;
+    const struct block_filter still = block_filter_at(&f, now);
+    for (size_t i = 0; i < all.n; i++) {
+        assert_int_equal(block_filter_accepts(&f, all.v[i], now),
+                         block_filter_accepts(&still, all.v[i], now));
+        if (block_filter_accepts(&f, all.v[i], now))
+            buf_printf(&line, "%s%s", line.n ? " " : "", all.v[i]->ulid.text);
+    }
+    say_and_free(&line);
+    relabel_rule_deinit(&rule);
+}
+
+/* groups [LABEL...]: without those */
+static void groups(void)
+{
+    const struct str without[] = { scenario_word(1), scenario_word(2) };
+    struct block_groups gs = { 0 };
+    block_groups_build(
+        &gs, all.v, all.n,
+        &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
+    for (const struct block_group *g = gs.v; g < gs.v + gs.n; g++) {
+        struct buf line = { 0 };
+        assert_ptr_equal(block_groups_find(&gs, g->labels, g->resolution_ms), g);
+        assert_null(block_groups_find(&gs, g->labels, 1));
+        buf_printf(&line, "%s %s:", g->key.p, scenario_show(g->labels));
+        for (size_t i = 0; i < g->n; i++) {
+            const struct bucket_block *cover = block_group_covers(g, g->v[i]);
+            buf_printf(&line, cover ? " %s (in %s)" : " %s%s", g->v[i]->ulid.text,
+                       cover ? cover->ulid.text : "");
+        }
+        say_and_free(&line);
+    }
+    block_groups_deinit(&gs);
+    block_groups_deinit(&gs);
+}
+
+/* upload FOLDER LABELS [--hashes] */
+static void upload(void)
+{
+    struct thanos_file stale = { .name = STR("stale") };
+    const struct thanos_meta t = { .labels = scenario_labels(scenario_word(2)),
+                                   .source = STR("ruler"),
+                                   .files = &stale,
+                                   .files_count = 1 };
+    struct err err;
+    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t,
+                                    scenario_has("hashes"), 1500, &err),
+                &err);
+}
+
+/* download BLOCK, remove BLOCK, unmark BLOCK MARK */
+static void with_block(void)
+{
+    const struct ulid u = spy_ulid(scenario_word(1));
+    struct err err;
+    say_failure(str_eq(scenario_word(0), STR("download"))
+                    ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
+                : str_eq(scenario_word(0), STR("remove"))
+                    ? bucket_block_remove(site.bucket, &u, &err)
+                    : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
+                &err);
+}
+
+/* thanos [JSON]: the member is read, and written again */
+static void thanos(void)
+{
+    struct str json = scenario_more().n ? str_trim(scenario_more()) : scenario_word(1);
+    struct block_meta m = { 0 };
+    struct thanos_meta t;
+    struct err err;
+    bool present;
+    if (json.n)
+        block_meta_set_extra(&m, STR("thanos"), json);
+    if (thanos_meta_read(&m, scenario_arena(), &t, &present, &err)) {
+        assert_int_equal(present, json.n > 0);
+        block_meta_deinit(&m); /* what was read does not point into it */
+        m = (struct block_meta){ 0 };
+        thanos_meta_write(&m, &t);
+        assert_true(block_meta_extra(&m, STR("thanos"), &json));
+        char *text = memcpy(arena_alloc(scenario_arena(), json.n + 1), json.p, json.n);
+        for (char *tab; (tab = strchr(text, '\t')) != NULL;)
+            *tab = ' ';
+        scenario_say("%s", text);
+    } else {
+        scenario_say_err(&err);
+    }
+    block_meta_deinit(&m);
+}
+
+static void end(void)
+{
+    bucket_blocks_deinit(&all);
+    spy_bucket_end();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "sync", sync_blocks },    { "accepts", accepts },
+        { "groups", groups },       { "upload", upload },
+        { "download", with_block }, { "remove", with_block },
+        { "unmark", with_block },   { "thanos", thanos },
+        SPY_BLOCKS_VERBS,           { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/block/sync.scn",
+                                         "tests/unit/longterm/block/groups.scn",
+                                         "tests/unit/longterm/block/transfer.scn",
+                                         "tests/unit/longterm/block/thanos_meta.scn", NULL };
+    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
+}

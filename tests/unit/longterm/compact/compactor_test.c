@@ -1,0 +1,243 @@
+/* What a round leaves alone, and what it takes back. */
+#include "longterm/compact/compactor.h"
+
+#include "base/log.h"
+#include "lib/block_fixture.h"
+#include "lib/memfs.h"
+
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define HOUR INT64_C(3600000)
+
+static wall_ms now_ms;
+static wall_ms now(void)
+{
+    return now_ms;
+}
+
+struct fixture {
+    struct memfs *disk;
+    struct bucket *b;
+    struct rng rng;
+    struct bucket_blocks all;
+    struct compactor_options o;
+    size_t series;
+};
+
+static void begin(struct fixture *f)
+{
+    *f = (struct fixture){ .disk = memfs_new() };
+    f->b = bucket_in_folder(memfs_fs(f->disk), STR("bucket"));
+    rng_seed(&f->rng, 1);
+    now_ms = 1000 * HOUR;
+    f->series = 1;
+    f->o = (struct compactor_options){ .bucket = f->b,
+                                       .fs = memfs_fs(f->disk),
+                                       .dir = STR("work"),
+                                       .now = now,
+                                       .level_max = 4,
+                                       .delete_delay_ms = 48 * HOUR,
+                                       .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } };
+}
+
+static void end(struct fixture *f)
+{
+    bucket_blocks_deinit(&f->all);
+    bucket_free(f->b);
+    memfs_free(f->disk);
+}
+
+/* Hours [from, to) of one server. */
+static struct ulid give(struct fixture *f, const char *server, int64_t from, int64_t to)
+{
+    struct label label = { STR("server"), str_c(server) };
+    const struct given_block g = { .labels = { &label, 1 },
+                                   .mint = from * HOUR,
+                                   .maxt = to * HOUR,
+                                   .step_ms = HOUR / 2,
+                                   .series = f->series };
+    struct ulid u = ulid_new(to * HOUR, &f->rng);
+    struct err err = { 0 };
+    if (!give_block(f->b, memfs_fs(f->disk), &u, &g, &err))
+        fail_msg("%s", err.text);
+    return u;
+}
+
+static size_t round_aside(struct fixture *f)
+{
+    struct err err = { 0 };
+    f->o.seed++; /* each process names its blocks otherwise */
+    struct compactor *c = compactor_new(&f->o);
+    if (!compactor_round(c, &err))
+        fail_msg("%s", err.text);
+    size_t aside = compactor_aside(c);
+    assert_true(gauge_get(&compactor_stats(c)->halted) == (aside > 0));
+    compactor_free(c);
+    assert_true(bucket_blocks_sync(&f->all, f->b, NULL, NULL, &err));
+    return aside;
+}
+
+/* "server from-to", marked ones with a *, in the order of their names' time */
+static void expect(struct fixture *f, const char *want)
+{
+    struct buf got = { 0 };
+    for (size_t i = 0; i < f->all.n; i++) {
+        const struct bucket_block *b = f->all.v[i];
+        buf_printf(&got, "%s%.*s%d-%d%s", i ? " " : "",
+                   STR_ARG(labels_get(b->thanos.labels, STR("server"))), (int)(b->meta.mint / HOUR),
+                   (int)(b->meta.maxt / HOUR), b->marked[MARK_DELETION] ? "*" : "");
+    }
+    if (!str_eq(buf_view(&got), str_c(want)))
+        fail_msg("%.*s\nnot\n%s", STR_ARG(buf_view(&got)), want);
+    buf_deinit(&got);
+}
+
+static void an_overlap_sets_its_group_aside_and_no_other(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f);
+    for (int i = 0; i < 5; i++) {
+        give(&f, "a", 2 * i, 2 * i + 2);
+        give(&f, "b", 2 * i, 2 * i + 2);
+    }
+    struct ulid odd = give(&f, "a", 3, 5);
+    assert_int_equal(round_aside(&f), 1);
+    size_t touched = 0;
+    for (size_t i = 0; i < f.all.n; i++)
+        touched += f.all.v[i]->marked[MARK_DELETION] &&
+                   str_eq(labels_get(f.all.v[i]->thanos.labels, STR("server")), STR("a"));
+    assert_int_equal(touched, 0);
+    assert_int_equal(f.all.n, 12); /* b's 0-8 is new */
+    struct err err;
+    assert_true(bucket_block_mark(f.b, &odd, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
+                                  NULL, &err));
+    assert_int_equal(round_aside(&f), 0); /* people have said what to do with it */
+    assert_true(bucket_block_unmark(f.b, &odd, MARK_NO_COMPACT, &err));
+    f.o.vertical = true;
+    assert_int_equal(round_aside(&f), 0);
+    end(&f);
+}
+
+static void a_block_that_is_damaged_sets_its_group_aside(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err;
+    struct buf name = { 0 };
+    begin(&f);
+    for (int i = 0; i < 5; i++) {
+        struct ulid u = give(&f, "a", 2 * i, 2 * i + 2);
+        if (i == 2) {
+            buf_printf(&name, "%s/chunks/000001", u.text);
+            assert_true(bucket_put(f.b, buf_view(&name), STR("nonsense"), &err));
+        }
+    }
+    assert_int_equal(round_aside(&f), 1);
+    expect(&f, "a0-2 a2-4 a4-6 a6-8 a8-10");
+    buf_deinit(&name);
+    end(&f);
+}
+
+static void a_block_whose_successor_is_gone_comes_back(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err;
+    struct ulid u;
+    begin(&f);
+    u = give(&f, "a", 0, 2);
+    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE),
+                                  now_ms - 50 * HOUR, NULL, &err));
+    u = give(&f, "a", 2, 4);
+    assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR("by hand"),
+                                  now_ms - 50 * HOUR, NULL, &err));
+    round_aside(&f);
+    expect(&f, "a0-2");
+    end(&f);
+}
+
+static void retention_waits_for_the_coarser_copy(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err;
+    begin(&f);
+    f.o.retention_ms[0] = 100 * HOUR;
+    f.o.downsamples = true;
+    give(&f, "a", 0, 2); /* too narrow for a copy */
+    struct ulid wide = give(&f, "a", 48, 96);
+    assert_true(bucket_block_mark(f.b, &wide, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
+                                  NULL, &err));
+    round_aside(&f);
+    expect(&f, "a0-2* a48-96* a48-96"); /* with its copy, which has no limit */
+    assert_int_equal(f.all.v[2]->thanos.resolution_ms, RESOLUTION_5M);
+    end(&f);
+}
+
+/* Samples and deletion marks of each block */
+static void expect_samples(struct fixture *f, const char *want)
+{
+    struct buf got = { 0 };
+    for (size_t i = 0; i < f->all.n; i++)
+        buf_printf(&got, "%s%d%s", i ? " " : "", (int)f->all.v[i]->meta.stats.samples,
+                   f->all.v[i]->marked[MARK_DELETION] ? "*" : "");
+    if (!str_eq(buf_view(&got), str_c(want)))
+        fail_msg("%.*s, not %s", STR_ARG(buf_view(&got)), want);
+    buf_deinit(&got);
+}
+
+static void series_go_when_their_rule_says_so(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err;
+    struct matcher first, server, nobody;
+    assert_true(matcher_init(&first, MATCH_EQ, STR("n"), STR("0"), &err) &&
+                matcher_init(&server, MATCH_EQ, STR("server"), STR("b"), &err) &&
+                matcher_init(&nobody, MATCH_EQ, STR("n"), STR("nobody"), &err));
+    const struct series_retention rules[] = {
+        { .text = STR("1"), .matchers = { &first, 1 }, .keep_ms = 997 * HOUR },
+        { .text = STR("2"), .matchers = { &server, 1 }, .keep_ms = 997 * HOUR },
+        { .text = STR("3"), .matchers = { &nobody, 1 }, .keep_ms = HOUR }
+    };
+    begin(&f);
+    f.o.series_retention = rules;
+    f.o.series_retention_count = ARRAY_LEN(rules);
+    f.series = 2;
+    give(&f, "a", 0, 2);
+    give(&f, "a", 2, 4); /* half of it is too young */
+    give(&f, "b", 0, 2);
+    round_aside(&f);
+    expect_samples(&f, "4 8* 8* 8"); /* the rewritten one has an older name */
+    assert_true(str_contains(f.all.v[0]->thanos.rewrites, STR("\"request_id\":\"1\"")));
+    assert_true(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"3\"")));
+    assert_false(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"1\"")));
+    uint64_t changes = memfs_ops(f.disk);
+    round_aside(&f); /* nothing is done twice */
+    assert_int_equal(memfs_ops(f.disk), changes);
+    now_ms += 50 * HOUR;
+    f.o.series_retention_count = 1;
+    round_aside(&f);
+    expect_samples(&f, "4 4 8*");
+    end(&f);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_overlap_sets_its_group_aside_and_no_other),
+        cmocka_unit_test(a_block_that_is_damaged_sets_its_group_aside),
+        cmocka_unit_test(a_block_whose_successor_is_gone_comes_back),
+        cmocka_unit_test(retention_waits_for_the_coarser_copy),
+        cmocka_unit_test(series_go_when_their_rule_says_so),
+    };
+    log_set_fd(open("/dev/null", O_WRONLY));
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

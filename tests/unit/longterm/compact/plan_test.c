@@ -1,0 +1,279 @@
+/* Which blocks are compacted next. Times are hours; a block is "from-to", with ! for no-compact and x for a compaction that failed. */
+#include "longterm/compact/plan.h"
+
+#include "base/mem.h"
+#include "base/num.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define HOUR INT64_C(3600000)
+enum { BLOCKS_MAX = 16 };
+
+struct set {
+    struct bucket_block blocks[BLOCKS_MAX], *v[BLOCKS_MAX];
+    struct thanos_file index;
+    size_t n;
+};
+
+static int64_t hours(struct str s)
+{
+    int64_t n;
+    assert_true(num_parse_i64(s, 10, &n));
+    return n;
+}
+
+static void read_blocks(struct set *set, const char *text)
+{
+    struct str rest = str_c(text), one, from;
+    *set = (struct set){ .index = { .name = STR("index"), .size_bytes = 100 } };
+    while (str_split(&rest, ' ', &one)) {
+        struct bucket_block *b = &set->blocks[set->n];
+        b->marked[MARK_NO_COMPACT] = str_ends(one, STR("!"));
+        b->meta.failed = str_ends(one, STR("x"));
+        one = str_trim_set(one, STR("!x"));
+        str_split(&one, '-', &from);
+        b->meta.mint = hours(from) * HOUR;
+        b->meta.maxt = hours(one) * HOUR;
+        b->thanos.files = &set->index;
+        b->thanos.files_count = 1;
+        set->v[set->n++] = b;
+    }
+}
+
+static void write_blocks(const struct plan *p, struct buf *out)
+{
+    static const char *const kinds[] = { "nothing", "compact", "overlap", "too big" };
+    buf_c(out, kinds[p->kind]);
+    for (size_t i = 0; i < p->n; i++)
+        buf_printf(out, " %d-%d", (int)(p->v[i]->meta.mint / HOUR),
+                   (int)(p->v[i]->meta.maxt / HOUR));
+}
+
+static void expect(const char *blocks, const char *want, const struct plan_options *o)
+{
+    struct set set;
+    struct buf got = { 0 };
+    read_blocks(&set, blocks);
+    struct plan p = plan_next(set.v, set.n, o);
+    write_blocks(&p, &got);
+    if (!str_eq(buf_view(&got), str_c(want)))
+        fail_msg("%s: %.*s, not %s", blocks, STR_ARG(buf_view(&got)), want);
+    buf_deinit(&got);
+    mem_free(p.v);
+}
+
+static void windows_are_compacted_once_they_are_full_or_past(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "0-2", "nothing" },
+        { "0-2 2-4 4-6 6-8", "nothing" }, /* the newest stays, and the rest is no full window */
+        { "0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8" },
+        { "0-2 2-4 4-6 8-10", "nothing" }, /* 6-8 may still come */
+        { "0-2 2-4 4-6 8-10 10-12", "compact 0-2 2-4 4-6" },
+        { "0-2 8-10 10-12 12-14 16-18 18-20",
+          "compact 8-10 10-12 12-14" }, /* one alone is not compacted */
+        { "0-8 8-16 16-24 24-32 32-40 40-48 48-50", "compact 0-8 8-16 16-24 24-32 32-40 40-48" },
+        { "0-2 2-4 4-6 6-8x 8-10", "nothing" },
+        { "1-3 7-9 8-10 10-12", "overlap 7-9 8-10" },
+        { "6-10 10-12 12-14 14-16 16-18 18-20",
+          "compact 10-12 12-14 14-16" }, /* 6-10 is across the border */
+        { "0-48 48-96 96-144 144-192 192-240 240-288 288-336 336-338",
+          "compact 0-48 48-96 96-144 144-192 192-240 240-288 288-336" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
+    expect("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing",
+           &(struct plan_options){ .level_max = 2 });
+}
+
+static void marked_blocks_split_their_window(void **state)
+{
+    (void)state;
+    const struct plan_options o = { .level_max = 4 };
+    expect("0-2 2-4! 4-6 6-8 8-10", "compact 4-6 6-8", &o);
+    expect("0-2 2-4! 4-6 6-8! 8-10", "nothing", &o);
+    expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8", &o); /* what is marked may overlap */
+}
+
+static void an_index_that_would_become_too_big_is_named(void **state)
+{
+    (void)state;
+    expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
+           &(struct plan_options){ .level_max = 4, .index_bytes_max = 400 });
+    expect("0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8",
+           &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
+}
+
+static void wide_blocks_are_downsampled_once(void **state)
+{
+    (void)state;
+    struct ulid sources[] = { { "01HX0000000000000000000001" }, { "01HX0000000000000000000002" } };
+    struct bucket_block raw = { .meta = {
+                                    .maxt = 40 * HOUR, .sources = sources, .sources_count = 2 } };
+    struct bucket_block fine = { .meta = { .maxt = 40 * HOUR,
+                                           .sources = sources,
+                                           .sources_count = 1 } },
+                        *v[] = { &fine };
+    struct block_group coarser = { .v = v, .n = 1 };
+    int64_t to_ms;
+    assert_true(plan_downsample(&raw, NULL, &to_ms) && to_ms == RESOLUTION_5M);
+    assert_true(plan_downsample(&raw, &coarser, &to_ms)); /* half of it is not enough */
+    fine.meta.sources_count = 2;
+    assert_false(plan_downsample(&raw, &coarser, &to_ms));
+    raw.meta.maxt--;
+    assert_false(plan_downsample(&raw, NULL, &to_ms));
+    raw.meta.maxt = 240 * HOUR;
+    raw.thanos.resolution_ms = RESOLUTION_5M;
+    assert_true(plan_downsample(&raw, NULL, &to_ms) && to_ms == RESOLUTION_1H);
+    raw.marked[MARK_NO_DOWNSAMPLE] = true;
+    assert_false(plan_downsample(&raw, NULL, &to_ms));
+}
+
+static void the_first_run_of_overlaps_comes_before_all(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "0-2 1-3", "overlap 0-2 1-3" },
+        { "0-9 1-2 3-4 9-10", "overlap 0-9 1-2 3-4" },
+        { "0-2 2-4 3-6 5-7 7-9 8-10", "overlap 2-4 3-6 5-7" },
+        { "0-2 1-3!", "nothing" },
+        { "0-2! 1-3!", "nothing" },
+        { "0-1 1-2 2-4", "compact 0-1 1-2" },
+        { "0-4 4-8 8-10!", "compact 0-4 4-8" },
+        { "0-2! 2-4 4-6 6-8! 8-10", "compact 2-4 4-6" },
+        { "0-2x 2-4 4-8 8-12 12-16 16-18", "compact 8-12 12-16" },
+        { "0-2 2-4 4-9 9-10", "compact 0-2 2-4" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
+    expect("0-1 1-2 2-4", "compact 0-1 1-2", &(struct plan_options){ .level_max = 1 });
+    expect("0-1 1-2 2-4", "nothing", &(struct plan_options){ .level_max = 0 });
+    assert_int_equal(plan_next(NULL, 0, &(struct plan_options){ 0 }).kind, PLAN_NOTHING);
+}
+
+static void overlaps_are_named_by_their_first_two(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *blocks;
+        int a, b; /* -1: none */
+    } rows[] = {
+        { "0-2 2-4 4-6", -1, -1 }, { "0-2 2-4 3-6", 1, 2 }, { "0-2 1-3! 2-4", -1, -1 },
+        { "0-9! 1-3 2-4", 1, 2 },  { "0-4 4-4 3-5", 0, 2 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct set set;
+        const struct bucket_block *a = NULL, *b = NULL;
+        read_blocks(&set, rows[i].blocks);
+        assert_int_equal(plan_overlap(set.v, set.n, &a, &b), rows[i].a >= 0);
+        assert_true(rows[i].a < 0 || (a == set.v[rows[i].a] && b == set.v[rows[i].b]));
+    }
+}
+
+/* Of a set that the test has changed: n blocks from the index `first` on. */
+static void expect_of(struct set *set, const struct plan_options *o, enum plan_kind kind,
+                      size_t first, size_t n)
+{
+    struct plan p = plan_next(set->v, set->n, o);
+    assert_int_equal(p.kind, kind);
+    assert_int_equal(p.n, n);
+    assert_true(n == 0 || p.v[0] == set->v[first]);
+    mem_free(p.v);
+}
+
+static void windows_are_aligned_to_the_epoch_before_it_too(void **state)
+{
+    (void)state;
+    struct set set;
+    read_blocks(&set, "2-4 4-8 8-10 10-12");
+    for (size_t i = 0; i < set.n; i++) {
+        set.v[i]->meta.mint -= 8 * HOUR;
+        set.v[i]->meta.maxt -= 8 * HOUR;
+    }
+    expect_of(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, 0, 2);
+}
+
+static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *blocks;
+        size_t deleted_in;
+        uint64_t series; /* of which one has a tombstone */
+        int level_max;
+        bool compacted;
+    } rows[] = {
+        { "0-8 400-408 900-902", 0, 18, 4, true }, { "0-8 400-408 900-902", 0, 19, 4, false },
+        { "0-8 400-408 900-902", 1, 0, 4, true },  { "0-8 400-407 900-902", 0, 0, 4, false },
+        { "0-8 400-408", 1, 0, 4, false },         { "0-8 400-408!", 0, 0, 4, true },
+        { "0-8! 400-408", 0, 0, 4, false },        { "0-2 400-402", 0, 0, 2, true },
+        { "0-2 400-402", 0, 0, 3, false },         { "0-1 400-402", 0, 0, 1, false },
+        { "0-1 400-402", 0, 0, 0, true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct set set;
+        read_blocks(&set, rows[i].blocks);
+        set.v[rows[i].deleted_in]->meta.stats =
+            (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
+        expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max },
+                  rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
+                  rows[i].compacted);
+    }
+}
+
+static void the_biggest_index_so_far_is_named(void **state)
+{
+    (void)state;
+    struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 },
+                                   { .name = STR("index"), .size_bytes = 300 } };
+    struct set set;
+    read_blocks(&set, "0-2 2-4 4-6 6-8 8-10");
+    set.v[1]->thanos = (struct thanos_meta){ .files = files, .files_count = 2 };
+    set.v[2]->thanos = set.v[1]->thanos;
+    set.v[3]->thanos =
+        (struct thanos_meta){ .files = files + 1 }; /* it does not say: all its bytes count */
+    set.v[3]->size_bytes = 1000;
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG,
+              1, 1);
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 }, PLAN_TOO_BIG,
+              3, 1); /* 85 % */
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 }, PLAN_COMPACT,
+              0, 4);
+}
+
+static void each_resolution_has_its_width(void **state)
+{
+    (void)state;
+    struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR },
+                              .thanos.resolution_ms = RESOLUTION_5M };
+    int64_t to_ms;
+    assert_true(plan_downsample(&b, NULL, &to_ms)); /* nothing covers a block without sources */
+    b.meta.mint++;
+    assert_false(plan_downsample(&b, NULL, &to_ms));
+    b.meta.mint = 0;
+    b.thanos.resolution_ms = RESOLUTION_1H;
+    assert_false(plan_downsample(&b, NULL, &to_ms));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(windows_are_compacted_once_they_are_full_or_past),
+        cmocka_unit_test(marked_blocks_split_their_window),
+        cmocka_unit_test(an_index_that_would_become_too_big_is_named),
+        cmocka_unit_test(wide_blocks_are_downsampled_once),
+        cmocka_unit_test(the_first_run_of_overlaps_comes_before_all),
+        cmocka_unit_test(overlaps_are_named_by_their_first_two),
+        cmocka_unit_test(windows_are_aligned_to_the_epoch_before_it_too),
+        cmocka_unit_test(a_wide_block_with_much_deleted_is_compacted_alone),
+        cmocka_unit_test(the_biggest_index_so_far_is_named),
+        cmocka_unit_test(each_resolution_has_its_width),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,91 @@
+/* Chunks in, chunks out. Samples are in the text of lib/samples_text.h. */
+#include "longterm/downsample/downsample.h"
+
+#include "lib/samples_text.h"
+#include "lib/scenario.h"
+#include "tsdb/block/chunkenc/chunk.h"
+
+static const char *const part_names[AGGREGATES] = { "count", "sum", "min", "max", "counter" };
+static struct chunk_list in;
+static struct downsampler d; /* used again, as for the series of a block */
+
+static void begin(void)
+{
+    in = (struct chunk_list){ .arena = scenario_arena() };
+    d = (struct downsampler){ 0 };
+}
+
+static void end(void)
+{
+    chunk_list_deinit(&in);
+    downsampler_deinit(&d);
+}
+
+/* chunk SAMPLES [--as-aggregates]; chunk [--count=SAMPLES] [--sum=] [--min=] [--max=] [--counter=] */
+static void chunk(void)
+{
+    struct encoded_chunk c = chunk_of_text(scenario_word(1));
+    struct aggr_chunk aggr;
+    struct buf bytes = { 0 };
+    if (c.encoding == CHUNK_NONE) {
+        for (size_t i = AGGREGATES; i-- > 0;) {
+            const struct encoded_chunk part = chunk_of_text(scenario_option(part_names[i]));
+            aggr.parts[i] = (struct aggr_part){ part.encoding, part.bytes };
+            c = part.encoding ? part : c;
+        }
+        aggr_chunk_encode(&aggr, &bytes);
+        c = (struct encoded_chunk){ c.mint, c.maxt, CHUNK_AGGR,
+                                    arena_str_take(scenario_arena(), &bytes) };
+    }
+    c.encoding = scenario_has("as-aggregates") ? CHUNK_AGGR : c.encoding;
+    chunk_list_borrow(&in, &c);
+}
+
+static void say_chunk(const struct encoded_chunk *c)
+{
+    static const char *const flags[] = { "", ", no reset", ", reset", ", gauge" };
+    struct columns points = { 0 };
+    struct aggr_chunk aggr;
+    struct err err;
+    assert_true(c->encoding == CHUNK_AGGR && aggr_chunk_decode(c->bytes, &aggr, &err));
+    const struct aggr_part *counter = &aggr.parts[AGGR_COUNTER];
+    scenario_say(
+        "[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
+        chunk_samples(c->encoding, c->bytes),
+        counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
+    for (size_t i = 0; i < AGGREGATES && !scenario_has("brief"); i++) {
+        columns_reset(&points);
+        assert_true(aggr_part_read(&aggr.parts[i], &points, &err));
+        if (aggr.parts[i].encoding != CHUNK_NONE)
+            scenario_say("  %s %s", part_names[i], columns_as_text(&points));
+    }
+    columns_deinit(&points);
+}
+
+/* downsample FROM TO [--brief] [--again]: with --again its result is what the next one is given */
+static void downsample(void)
+{
+    struct chunk_list out = { .arena = scenario_arena() };
+    struct err err;
+    d.from_ms = scenario_ms(scenario_word(1));
+    d.to_ms = scenario_ms(scenario_word(2));
+    const bool ok = downsample_series(&d, &in, &out, &err);
+    for (size_t i = 0; i < out.n; i++)
+        say_chunk(&out.v[i]);
+    if (!ok)
+        scenario_say_err(&err);
+    chunk_list_deinit(&in);
+    in = out;
+    in.n = scenario_has("again") ? in.n : 0;
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = { { "chunk", chunk },
+                                                  { "downsample", downsample },
+                                                  { 0 } };
+    static const char *const paths[] = { "tests/unit/longterm/downsample/downsample.scn",
+                                         "tests/unit/longterm/downsample/floats.scn",
+                                         "tests/unit/longterm/downsample/histograms.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}

@@ -1,0 +1,211 @@
+/* A bucket in a folder: whole objects, lists, folders that come and go. */
+#include "longterm/objstore/bucket.h"
+
+#include "lib/memfs.h"
+#include "lib/spy_bucket.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+struct names {
+    struct buf text;
+    uint64_t bytes;
+};
+
+static bool note(void *arg, const struct bucket_object *o, struct err *err)
+{
+    struct names *n = arg;
+    (void)err;
+    buf_str(&n->text, o->name);
+    buf_byte(&n->text, ' ');
+    n->bytes += o->size_bytes;
+    return true;
+}
+
+static void assert_str(struct str got, struct str want)
+{
+    if (!str_eq(got, want))
+        fail_msg("got \"%.*s\", not \"%.*s\"", STR_ARG(got), STR_ARG(want));
+}
+
+static void expect_list(struct bucket *b, struct str folder, bool recursive, struct str want)
+{
+    struct names n = { 0 };
+    struct err err;
+    assert_true(bucket_list(b, folder, recursive, note, &n, &err));
+    assert_str(buf_view(&n.text), want);
+    buf_deinit(&n.text);
+}
+
+static void put(struct bucket *b, struct str name, struct str bytes)
+{
+    struct err err;
+    assert_true(bucket_put(b, name, bytes, &err));
+}
+
+static void objects_are_listed_read_and_removed(void **state)
+{
+    (void)state;
+    struct memfs *disk = memfs_new();
+    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("a/bucket/"));
+    struct buf out = { 0 };
+    struct err err;
+    bool there;
+    expect_list(b, STR_EMPTY, false, STR_EMPTY);
+    put(b, STR("X/chunks/000001"), STR("0123456789"));
+    put(b, STR("X/meta.json"), STR("{}"));
+    put(b, STR("top"), STR("t"));
+    expect_list(b, STR_EMPTY, false, STR("X/ top "));
+    expect_list(b, STR("X/"), false, STR("X/chunks/ X/meta.json "));
+    expect_list(b, STR_EMPTY, true, STR("X/chunks/000001 X/meta.json top "));
+    assert_true(bucket_get(b, STR("X/chunks/000001"), 3, 4, &out, &err));
+    assert_str(buf_view(&out), STR("3456"));
+    assert_true(bucket_get(b, STR("X/chunks/000001"), 8, 100, &out, &err));
+    assert_str(buf_view(&out), STR("345689"));
+    assert_false(bucket_get(b, STR("Y/meta.json"), 0, BUCKET_TO_END, &out, &err));
+    assert_int_equal(err.code, ERR_NOT_FOUND);
+    assert_true(bucket_remove(b, STR("Y/meta.json"), &err));
+    assert_true(bucket_remove_folder(b, STR("X"), &err));
+    assert_true(bucket_exists(b, STR("X/meta.json"), &there, &err) && !there);
+    expect_list(b, STR_EMPTY, false, STR("top "));
+    buf_deinit(&out);
+    bucket_free(b);
+    memfs_free(disk);
+}
+
+static void a_prefix_is_not_seen(void **state)
+{
+    (void)state;
+    struct memfs *disk = memfs_new();
+    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b")),
+                  *all = bucket_in_folder(memfs_fs(disk), STR("b"));
+    buf_c(&b->prefix, "tenant/one/");
+    put(b, STR("X/meta.json"), STR("{}"));
+    put(all, STR("Y"), STR("other"));
+    expect_list(b, STR_EMPTY, false, STR("X/ "));
+    expect_list(b, STR("X"), false, STR("X/meta.json "));
+    expect_list(all, STR_EMPTY, true, STR("Y tenant/one/X/meta.json "));
+    bucket_free(b);
+    bucket_free(all);
+    memfs_free(disk);
+}
+
+static void one_that_is_stopped_does_nothing(void **state)
+{
+    (void)state;
+    struct memfs *disk = memfs_new();
+    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b"));
+    struct err err;
+    bucket_stop(b);
+    assert_false(bucket_put(b, STR("X"), STR("x"), &err));
+    assert_int_equal(err.code, ERR_CANCELLED);
+    bucket_free(b);
+    memfs_free(disk);
+}
+
+/* ---- verbs: on a disk that tells and fails ---- */
+
+static struct bucket *in_folder;
+
+static void say_failure(bool ok, const struct err *err)
+{
+    if (!ok)
+        scenario_say_err(err);
+}
+
+static void folder(void)
+{
+    bucket_free(in_folder);
+    in_folder = bucket_in_folder(site.fs, scenario_word(1));
+}
+
+/* put NAME TEXT; upload NAME PATH; download NAME PATH; delete NAME */
+static void change(void)
+{
+    const struct str verb = scenario_word(0), name = scenario_word(1), other = scenario_word(2);
+    struct err err;
+    say_failure(
+        str_eq(verb, STR("put"))        ? bucket_put(in_folder, name, other, &err)
+        : str_eq(verb, STR("upload"))   ? bucket_put_file(in_folder, name, site.fs, other, &err)
+        : str_eq(verb, STR("download")) ? bucket_get_file(in_folder, name, site.fs, other, &err)
+                                        : bucket_remove(in_folder, name, &err),
+        &err);
+}
+
+/* get NAME [--at=N] [--bytes=N]: how many bytes, and the last ten */
+static void get(void)
+{
+    struct buf out = { 0 };
+    struct err err;
+    say_failure(bucket_get(in_folder, scenario_word(1), (uint64_t)scenario_number("at", 0),
+                           (uint64_t)scenario_number("bytes", -1), &out, &err),
+                &err);
+    scenario_say("%zu bytes: %s.", out.n, str_from(buf_view(&out), out.n > 10 ? out.n - 10 : 0).p);
+    buf_deinit(&out);
+}
+
+static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
+{
+    (void)arg;
+    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                 (long long)o->modified_ms);
+    return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
+}
+
+static void head(void)
+{
+    struct bucket_object o = { .name = scenario_word(1) };
+    struct err err;
+    say_failure(bucket_stat(in_folder, o.name, &o, &err) && say_object(NULL, &o, &err), &err);
+}
+
+/* list FOLDER [--recursive] [--one] */
+static void list(void)
+{
+    struct err err;
+    say_failure(
+        bucket_list(in_folder, scenario_word(1), scenario_has("recursive"), say_object, NULL, &err),
+        &err);
+}
+
+static void stop(void)
+{
+    bucket_stop(in_folder);
+}
+
+static void begin(void)
+{
+    spy_bucket_begin();
+    site.stop = stop;
+    in_folder = bucket_in_folder(site.fs, STR("b"));
+}
+
+static void end(void)
+{
+    bucket_free(in_folder);
+    spy_bucket_end();
+}
+
+static const struct scenario_verb verbs[] = {
+    { "folder", folder }, { "put", change },
+    { "upload", change }, { "download", change },
+    { "delete", change }, { "get", get },
+    { "head", head },     { "list", list },
+    SPY_BUCKET_VERBS,     { 0 },
+};
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(objects_are_listed_read_and_removed),
+        cmocka_unit_test(a_prefix_is_not_seen),
+        cmocka_unit_test(one_that_is_stopped_does_nothing),
+    };
+    static const char *const paths[] = { "tests/unit/longterm/objstore/folder.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths) || failed;
+}

@@ -1,0 +1,237 @@
+/* What S3, Google and Azure are asked, whole, and what their answers mean. Configurations are YAML, as users write them. */
+#include "longterm/objstore/rest.h"
+
+#include "base/mem.h"
+#include "lib/spy_bucket.h"
+#include "longterm/objstore/azure_int.h"
+#include "longterm/objstore/objstore_config.h"
+#include "longterm/objstore/s3.h"
+
+#define NOW ((struct wire_time){ 1742054401, 0 })
+
+static struct {
+    bool is_azure;
+    struct s3_config s3;
+    struct azure_place azure;
+    struct yaml_doc doc;
+} w;
+
+static bool said(bool ok, const struct err *err)
+{
+    if (!ok)
+        scenario_say_err(err);
+    return ok;
+}
+
+static struct str input(void)
+{
+    return scenario_more().n ? scenario_more() : scenario_word(1);
+}
+
+static void read_config(const struct bind_type *type, void *object)
+{
+    struct binding b = { .arena = scenario_arena() };
+    struct err err;
+    yaml_doc_deinit(&w.doc);
+    w.doc = (struct yaml_doc){ 0 };
+    if (!yaml_parse(&w.doc, arena_printf(scenario_arena(), "{%.*s}", STR_ARG(input())), &err) ||
+        !bind_document(&b, type, w.doc.root, object, &err))
+        fail_msg("%s", err.text);
+    w.is_azure = type == &azure_config_bind;
+}
+
+/* ---- which store ---- */
+
+static void s3(void)
+{
+    struct err err;
+    w.s3 = (struct s3_config){ 0 };
+    read_config(&s3_config_bind, &w.s3);
+    said(s3_config_check(&w.s3, &err), &err);
+}
+
+/* gcs CONFIG [--emulator=] */
+static void gcs(void)
+{
+    struct gcs_config c = { 0 };
+    read_config(&gcs_config_bind, &c);
+    w.s3 = gcs_as_s3(&c, scenario_option("emulator"));
+    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
+                 STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
+                 (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
+}
+
+static void azure(void)
+{
+    struct azure_config c = { 0 };
+    struct err err;
+    read_config(&azure_config_bind, &c);
+    if (said(azure_place_of(scenario_arena(), &c, &w.azure, &err), &err))
+        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
+                     STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
+}
+
+/* ---- what it is asked ---- */
+
+/* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
+static void ask(void)
+{
+    static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"),
+                                        STR_INIT("part"), STR_INIT("removes") };
+    static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
+                                                   .secret_key = STR_INIT("SK") };
+    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
+                                                              scenario_word(1)),
+                                    scenario_word(2).p,
+                                    scenario_word(3),
+                                    scenario_option("query"),
+                                    scenario_option("range"),
+                                    scenario_option("body"),
+                                    scenario_option("md5"),
+                                    scenario_option("sha256") };
+    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"),
+                                    scenario_has("signed") ? &keys : NULL, NOW };
+    struct rest_request q;
+    struct err err;
+    if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err)
+                         : s3_request(scenario_arena(), &place, &asked, &q, &err),
+              &err))
+        return;
+    scenario_say("%s%s", q.url.p, q.url_is_secret ? " (secret)" : "");
+    for (size_t i = 0; i < q.headers_count; i++)
+        scenario_say("%.*s: %.*s", STR_ARG(q.headers[i].name), STR_ARG(q.headers[i].value));
+}
+
+/* query [FOLDER] [--recursive] [--after=] */
+static void query(void)
+{
+    const bool recursive = scenario_has("recursive");
+    scenario_say("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1), recursive,
+                                                      scenario_option("after"))
+                                   : s3_list_query(scenario_arena(), &w.s3, scenario_word(1),
+                                                   recursive, scenario_option("after")))
+                           .p);
+}
+
+/* Of an upload in two. */
+static void parts(void)
+{
+    if (w.is_azure)
+        scenario_say("%s\n%s", azure_part_query(scenario_arena(), 1).p,
+                     azure_join_body(scenario_arena(), 2).p);
+    else
+        scenario_say(
+            "%s",
+            s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
+}
+
+/* How many of too many are kept. */
+static void headers(void)
+{
+    struct rest_request q = { 0 };
+    for (size_t i = 0; i < REST_HEADERS_MAX; i++)
+        rest_header(&q, STR("name"), STR("value"));
+    scenario_say("room for %zu more", REST_HEADERS_MAX - q.headers_count);
+    assert_int_equal(q.headers_count + SIGV4_HEADERS_MAX, REST_HEADERS_MAX);
+}
+
+/* ---- what it answers ---- */
+
+static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
+{
+    (void)arg;
+    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                 (long long)o->modified_ms);
+    return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
+}
+
+/* page XML [--folder=] [--one] */
+static void page(void)
+{
+    struct str after = STR("untouched");
+    struct err err;
+    if (said(w.is_azure ? azure_list_page(scenario_arena(), input(), say_object, NULL, &after, &err)
+                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(),
+                                       say_object, NULL, &after, &err),
+             &err))
+        scenario_say("next: %.*s.", STR_ARG(after));
+}
+
+static void region(void)
+{
+    const struct str found = s3_region_in(scenario_arena(), input());
+    scenario_say("%.*s", STR_ARG(found));
+}
+
+/* refused [XML] --status=N */
+static void refused(void)
+{
+    struct err err;
+    assert_false(said(
+        rest_refused(scenario_arena(), (int)scenario_number("status", 0), input(), &err), &err));
+}
+
+/* ---- objstore.yml ---- */
+
+/* What begins with "no" is not set. */
+static struct str environment(const char *name)
+{
+    return str_starts(str_c(name), STR("no"))
+               ? (struct str){ 0 }
+               : arena_printf(scenario_arena(), "v%zu", strlen(name));
+}
+
+/* expand TEXT, or --name=N: a variable of so many characters. Nothing is behind the text, not even a NUL. */
+static void expand(void)
+{
+    const int n = (int)scenario_number("name", 0);
+    const struct str text = n ? arena_printf(scenario_arena(), "$(%0*d)", n, 0) : input();
+    char *exact = mem_dup(text.p, text.n);
+    struct buf out = { 0 };
+    struct err err;
+    if (said(objstore_expand(str_of(exact, text.n), environment, &out, &err), &err))
+        scenario_say("%s", str_eq(buf_view(&out), text) ? "as it was" : out.p);
+    buf_deinit(&out);
+    mem_free(exact);
+}
+
+static void open_store(void)
+{
+    struct err err;
+    struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
+    if (said(o != NULL, &err))
+        scenario_say("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
+                     STR_ARG(objstore_folder(o)), buf_view(&objstore_bucket(o)->prefix).p);
+    objstore_free(o);
+}
+
+static void end(void)
+{
+    yaml_doc_deinit(&w.doc);
+    memset(&w, 0, sizeof w);
+    spy_bucket_end();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "s3", s3 },
+        { "gcs", gcs },
+        { "azure", azure },
+        { "ask", ask },
+        { "query", query },
+        { "parts", parts },
+        { "headers", headers },
+        { "page", page },
+        { "region", region },
+        { "refused", refused },
+        { "expand", expand },
+        { "open", open_store },
+        { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/objstore/rest.scn",
+                                         "tests/unit/longterm/objstore/s3.scn",
+                                         "tests/unit/longterm/objstore/azure.scn",
+                                         "tests/unit/longterm/objstore/objstore_config.scn", NULL };
+    return scenario_main(&(struct scenario_world){ spy_bucket_begin, end, verbs }, paths);
+}

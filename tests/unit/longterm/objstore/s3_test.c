@@ -1,0 +1,252 @@
+/* What S3 is asked, and what its answers mean; and what an objstore.yml may say. */
+#include "longterm/objstore/s3.h"
+
+#include "lib/memfs.h"
+#include "longterm/objstore/objstore_config.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+static struct s3_config config = { .bucket = STR_INIT("metrics"),
+                                   .endpoint = STR_INIT("s3.eu-west-1.amazonaws.com"),
+                                   .bucket_lookup_type = STR_INIT("auto") };
+
+static void assert_str(struct str got, const char *want)
+{
+    if (!str_eq(got, str_c(want)))
+        fail_msg("got \"%.*s\", not \"%s\"", STR_ARG(got), want);
+}
+
+static struct str header(const struct rest_request *q, const char *name)
+{
+    for (size_t i = 0; i < q->headers_count; i++)
+        if (str_eq_nocase(q->headers[i].name, str_c(name)))
+            return q->headers[i].value;
+    return STR_EMPTY;
+}
+
+static struct rest_request request(struct arena *a, const struct s3_config *c, enum rest_kind kind,
+                                   const char *name)
+{
+    static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
+                                                   .secret_key = STR_INIT("SK") };
+    const struct s3_place p = { .config = c,
+                                .region = STR("eu-west-1"),
+                                .sse_key = STR("0123456789abcdef0123456789abcdef"),
+                                .credentials = &keys };
+    struct rest_request q;
+    struct err err;
+    assert_true(
+        s3_request(a, &p,
+                   &(struct rest_ask){
+                       .kind = kind, .method = "PUT", .name = str_c(name), .body = STR("body") },
+                   &q, &err));
+    return q;
+}
+
+static void places_and_names(void **state)
+{
+    struct arena a;
+    struct s3_config c = config;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_str(request(&a, &c, REST_PLAIN, "X/a b+c").url,
+               "https://metrics.s3.eu-west-1.amazonaws.com/X/a%20b%2Bc");
+    c.endpoint = STR("s3.amazonaws.com");
+    assert_str(request(&a, &c, REST_PLAIN, "X").url,
+               "https://metrics.s3.dualstack.eu-west-1.amazonaws.com/X");
+    c.endpoint = STR("minio:9000");
+    c.insecure = true;
+    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://minio:9000/metrics/X");
+    c.bucket_lookup_type = STR("virtual-hosted");
+    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://metrics.minio:9000/X");
+    arena_deinit(&a);
+}
+
+static void objects_are_stored_as_configured(void **state)
+{
+    static const struct str_pair metadata[] = { { STR_INIT("X-Amz-Storage-Class"),
+                                                  STR_INIT("STANDARD_IA") },
+                                                { STR_INIT("team"), STR_INIT("ops") } };
+    struct arena a;
+    struct s3_config c = config;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    c.put_user_metadata = (struct str_map){ metadata, 2 };
+    c.sse_config.type = STR("SSE-S3");
+    c.send_content_md5 = true;
+    struct rest_request q = request(&a, &c, REST_CREATES, "X");
+    assert_str(header(&q, "x-amz-storage-class"), "STANDARD_IA");
+    assert_str(header(&q, "x-amz-meta-team"), "ops");
+    assert_str(header(&q, "x-amz-server-side-encryption"), "AES256");
+    assert_str(header(&q, "content-md5"), "hBotaJrYa9FhFEdFPCLG/A==");
+    assert_true(str_contains(header(&q, "authorization"), STR("/eu-west-1/s3/aws4_request")));
+    assert_int_equal(header(&(struct rest_request[]){ request(&a, &c, REST_READS, "X") }[0],
+                            "x-amz-server-side-encryption")
+                         .n,
+                     0);
+    c.sse_config.type = STR("SSE-C");
+    q = request(&a, &c, REST_READS, "X");
+    assert_str(header(&q, "x-amz-server-side-encryption-customer-key"),
+               "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=");
+    arena_deinit(&a);
+}
+
+static bool note(void *arg, const struct bucket_object *o, struct err *err)
+{
+    (void)err;
+    buf_printf(arg, "%.*s=%llu ", STR_ARG(o->name), (unsigned long long)o->size_bytes);
+    return true;
+}
+
+static void lists_come_in_pages(void **state)
+{
+    static const char page[] =
+        "<?xml version=\"1.0\"?><ListBucketResult "
+        "xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><IsTruncated>true</IsTruncated>"
+        "<EncodingType>url</EncodingType><NextContinuationToken>a+b=</"
+        "NextContinuationToken><Contents><Key>X/</Key><Size>0</Size></Contents>"
+        "<Contents><Key>X/meta.json</Key><Size>12</Size></Contents><Contents><Key>X/z%20z</"
+        "Key><Size>3</Size></Contents>"
+        "<CommonPrefixes><Prefix>X/chunks/</Prefix></CommonPrefixes></ListBucketResult>";
+    struct arena a;
+    struct buf seen = { 0 };
+    struct str after;
+    struct err err;
+    struct s3_config c = config;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_str(
+        s3_list_query(&a, &c, STR("X/"), false, STR("a+b=")),
+        "continuation-token=a%2Bb%3D&delimiter=%2F&encoding-type=url&list-type=2&prefix=X%2F");
+    assert_true(s3_list_page(&a, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
+    assert_str(buf_view(&seen), "X/chunks/=0 X/meta.json=12 X/z z=3 ");
+    assert_str(after, "a+b=");
+    c.list_objects_version = STR("v1");
+    assert_true(s3_list_page(&a, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
+    assert_str(after, "X/z z");
+    assert_false(s3_list_page(&a, &c, STR("X/"), STR("<html></html>"), note, &seen, &after, &err));
+    buf_deinit(&seen);
+    arena_deinit(&a);
+}
+
+static void refusals_say_why(void **state)
+{
+    struct arena a;
+    struct err err;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_false(rest_refused(&a, 404, STR_EMPTY, &err));
+    assert_int_equal(err.code, ERR_NOT_FOUND);
+    assert_false(rest_refused(
+        &a, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"),
+        &err));
+    assert_int_equal(err.code, ERR_IO);
+    assert_string_equal(err.text, "NoSuchBucket: no bucket");
+    assert_false(rest_refused(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
+    assert_int_equal(err.code, ERR_UNAVAILABLE);
+    arena_deinit(&a);
+}
+
+/* ---- objstore.yml ---- */
+
+static struct str environment(const char *name)
+{
+    return strcmp(name, "SECRET") == 0 ? STR("s") : (struct str){ 0 };
+}
+
+static void expect_config(struct fs *fs, const char *text, const char *complaint)
+{
+    struct err err = { 0 };
+    struct objstore *o = objstore_open(str_c(text), environment, fs, STR("test"), &err);
+    if (!complaint && !o)
+        fail_msg("%s: %s", text, err.text);
+    if (complaint && (o || !str_contains(err_text(&err), str_c(complaint))))
+        fail_msg("%s: \"%s\", not \"%s\"", text, err.text, complaint);
+    objstore_free(o);
+}
+
+#define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
+#define S3    "type: S3\nconfig:\n  bucket: b\n  endpoint: h:1\n  access_key: k\n"
+static void configurations_are_read(void **state)
+{
+    struct memfs *disk = memfs_new();
+    struct fs *fs = memfs_fs(disk);
+    (void)state;
+    expect_config(fs, "type: filesystem\nconfig:\n  directory: d\n  colour: red\nprefix: /x/\n",
+                  NULL);
+    expect_config(fs, "type: FILESYSTEM\nconfig: {}\n", "missing directory");
+    expect_config(fs, "type: FILESYSTEM\nconfig:\n  directory: d\ncolour: red\n",
+                  "line 4: field colour not found");
+    expect_config(fs, "type: FLOPPY\n", "bucket with type FLOPPY is not supported");
+    expect_config(fs, "", "empty");
+    expect_config(fs, S3 "  secret_key: $(SECRET)\n", NULL);
+    expect_config(fs, S3 "  secret_key: $(OTHER)\n", "unset environment variable \"OTHER\"");
+    expect_config(fs, S3, "no s3 secret_key");
+    expect_config(fs, S3 "  secret_key: s\n  colour: red\n",
+                  "line 7: field colour not found in type s3.Config");
+    expect_config(fs, S3 "  secret_key: s\n  http_config:\n    idle_conn_timeout: soon\n",
+                  "not a valid duration string: \"soon\"");
+    expect_config(fs, S3 "  secret_key: s\n  sse_config: {type: SSE-KMS}\n",
+                  "kms_key_id must be set");
+    expect_config(fs, S3 "  secret_key: s\n  sse_config: {type: SSE-C, encryption_key: none}\n",
+                  "none");
+    expect_config(fs, "type: GCS\nconfig: {bucket: b, use_grpc: true}\n", NULL);
+    expect_config(fs, "type: GCS\n", "needs its name");
+    expect_config(fs, "type: AZURE\n", "needs storage_account and container");
+    expect_config(fs, AZURE "  pipeline_config: {max_tries: 2, retry_delay: 1s}\n", NULL);
+    expect_config(fs, AZURE "  storage_account_key: '!'\n", "not base64");
+    expect_config(fs, AZURE "  client_id: c\n", "needs all of");
+    expect_config(fs, AZURE "  user_assigned_id: u\n  storage_account_key: aw==\n",
+                  "no other credentials");
+    expect_config(fs, AZURE "  storage_connection_string: AccountName=a;;x\n",
+                  "neither AccountKey nor");
+    memfs_free(disk);
+}
+
+static void an_acl_is_no_metadata(void **state)
+{
+    struct arena a;
+    struct s3_config c = config;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    c.put_user_metadata = (struct str_map){
+        .v = &(struct str_pair){ STR("X-Amz-Acl"), STR("bucket-owner-full-control") }, .n = 1
+    };
+    const struct rest_request q = request(&a, &c, REST_CREATES, "X");
+    assert_str(header(&q, "X-Amz-Acl"), "bucket-owner-full-control");
+    arena_deinit(&a);
+}
+
+static void the_region_is_found_in_answer_or_refusal(void **state)
+{
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_str(s3_region_in(&a, STR("<LocationConstraint/>")), "us-east-1");
+    assert_str(s3_region_in(&a, STR("<LocationConstraint>EU</LocationConstraint>")), "eu-west-1");
+    assert_str(
+        s3_region_in(
+            &a,
+            STR("<Error><Code>AuthorizationHeaderMalformed</Code><Region>fr-par</Region></Error>")),
+        "fr-par");
+    arena_deinit(&a);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(places_and_names),
+        cmocka_unit_test(objects_are_stored_as_configured),
+        cmocka_unit_test(lists_come_in_pages),
+        cmocka_unit_test(refusals_say_why),
+        cmocka_unit_test(configurations_are_read),
+        cmocka_unit_test(an_acl_is_no_metadata),
+        cmocka_unit_test(the_region_is_found_in_answer_or_refusal),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,280 @@
+/* Replicas as one series: who is followed, and when. */
+#include "longterm/querier/dedup.h"
+
+#include "base/mem.h"
+#include "base/num.h"
+#include "lib/samples_text.h"
+#include "lib/scenario.h"
+#include "tsdb/block/rechunk.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+struct chunks {
+    struct arena arena;
+    struct store_chunk v[8];
+    size_t n;
+};
+
+static bool keep(void *arg, const struct encoded_chunk *e, struct err *err)
+{
+    struct chunks *c = arg;
+    (void)err;
+    c->v[c->n] = (struct store_chunk){ .mint = e->mint, .maxt = e->maxt };
+    c->v[c->n++].parts[STORE_RAW] =
+        (struct aggr_part){ e->encoding, arena_str(&c->arena, e->bytes) };
+    return true;
+}
+
+/* A sample every step seconds, but not from gap to gap_end; the value is base + the time. */
+static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_t gap,
+                int64_t gap_end, double base)
+{
+    struct raw_samples s = { 0 };
+    struct err err;
+    for (int64_t t = from; t <= to; t += step) {
+        double v = base + (double)t;
+        struct raw_sample x = { .t = t * 1000 };
+        memcpy(&x.v, &v, sizeof v);
+        if (t < gap || t > gap_end)
+            raw_samples_push(&s, &x);
+    }
+    assert_true(raw_encode(&s, (struct raw_limits){ 0 }, keep, c, &err));
+    raw_samples_deinit(&s);
+}
+
+static void a_replica_is_followed_until_it_is_silent(void **state)
+{
+    static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
+                                    112, 122, 132, 142, 152, 162, 172, 182, 192 };
+    struct chunks c = { 0 };
+    struct columns out = { 0 };
+    struct err err;
+    (void)state;
+    arena_init(&c.arena, ARENA_NO_LIMIT);
+    add(&c, 10, 190, 10, 80, 120, 0);
+    add(&c, 12, 192, 10, 1000, 1000, 0);
+    const struct view_series s = { .v = c.v, .n = c.n, .mint = 0, .maxt = 1000000, .dedup = true };
+    assert_true(view_series_read(&s, 0, 1000000, &out, &err));
+    assert_int_equal(out.n, ARRAY_LEN(want));
+    for (size_t i = 0; i < out.n; i++)
+        assert_int_equal(out.t[i], want[i] * 1000);
+    columns_deinit(&out);
+    arena_deinit(&c.arena);
+}
+
+static void the_end_of_a_series_stays_a_marker(void **state)
+{
+    struct chunks c = { 0 };
+    struct columns out = { 0 };
+    struct err err;
+    (void)state;
+    arena_init(&c.arena, ARENA_NO_LIMIT);
+    for (int64_t late = 0; late < 2; late++) {
+        struct raw_sample v[] = { { .t = late }, { .t = 10000 + late, .v = STALE_NAN_BITS } };
+        assert_true(raw_encode(&(struct raw_samples){ .v = v, .n = 2 }, (struct raw_limits){ 0 },
+                               keep, &c, &err));
+    }
+    const struct view_series s = { .v = c.v, .n = c.n, .maxt = 1000000, .dedup = true };
+    assert_true(view_series_read(&s, 0, 1000000, &out, &err));
+    assert_true(out.n == 2 && is_stale_nan(out.v[1]));
+    columns_deinit(&out);
+    arena_deinit(&c.arena);
+}
+
+static void counters_do_not_fall_when_replicas_change(void **state)
+{
+    struct chunks c = { 0 };
+    struct columns out = { 0 };
+    struct err err;
+    (void)state;
+    arena_init(&c.arena, ARENA_NO_LIMIT);
+    add(&c, 10, 70, 10, 1000, 1000, 500);
+    add(&c, 12, 192, 10, 1000, 1000, 0);
+    const struct view_series s = {
+        .v = c.v, .n = c.n, .wish = WISH_COUNTER, .maxt = 1000000, .dedup = true, .is_counter = true
+    };
+    assert_true(view_series_read(&s, 0, 1000000, &out, &err));
+    assert_true(out.n > 15);
+    for (size_t i = 1; i < out.n; i++)
+        assert_true(out.v[i] >= out.v[i - 1]);
+    columns_deinit(&out);
+    arena_deinit(&c.arena);
+}
+
+/* Replicas a and b, as "seconds=value ...", where x is a marker. */
+static void assert_spliced(const char *a, const char *b, const char *want)
+{
+    struct chunks c = { 0 };
+    struct view_series replicas[2];
+    struct columns out = { 0 };
+    struct buf got = { 0 };
+    struct err err;
+    arena_init(&c.arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < 2; i++) {
+        struct raw_samples s = { 0 };
+        struct str rest = str_c(i ? b : a), time, value;
+        int64_t t, v;
+        while (rest.n && str_split(&rest, ' ', &value) && str_split(&value, '=', &time) &&
+               num_parse_i64(time, 10, &t))
+            raw_samples_push(
+                &s, &(struct raw_sample){
+                        .t = t * 1000,
+                        .v = f64_bits(num_parse_i64(value, 10, &v) ? (double)v : stale_nan()) });
+        assert_true(raw_encode(&s, (struct raw_limits){ 0 }, keep, &c, &err));
+        raw_samples_deinit(&s);
+        replicas[i] = (struct view_series){
+            .v = &c.v[i], .n = 1, .wish = WISH_COUNTER, .maxt = INT64_MAX, .is_counter = true
+        };
+    }
+    assert_true(view_replicas_read(replicas, 2, 0, INT64_MAX, &out, &err));
+    for (size_t i = 0; i < out.n; i++)
+        buf_printf(&got, is_stale_nan(out.v[i]) ? " %g=x" : " %g=%g", (double)out.t[i] / 1000,
+                   out.v[i]);
+    assert_string_equal(got.p + 1, want);
+    buf_deinit(&got);
+    columns_deinit(&out);
+    arena_deinit(&c.arena);
+}
+
+static void by_interval_one_missed_sample_is_filled(void **state)
+{
+    (void)state;
+    assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52",
+                   "10=10 20=20 32=32 40=40 50=50");
+    assert_spliced("10=10 20=20 30=x 40=40", "12=12 22=22 32=32 42=42", "10=10 20=20 32=32 42=42");
+    assert_spliced("10=10 20=20 30=x", "12=12 22=22 32=x", "10=10 20=20 30=x");
+    assert_spliced("60=1 120=2 180=3", "70=1 130=2 190=3", "60=1 120=2 180=3");
+}
+
+static void by_interval_counters_neither_dip_nor_spike(void **state)
+{
+    (void)state;
+    assert_spliced("10=510 20=520", "12=12 22=22 32=32 42=42", "10=510 20=520 32=532 42=542");
+    assert_spliced("10=10 20=20", "12=512 22=522 32=532 42=542", "10=10 20=20 32=32 42=42");
+    assert_spliced("10=0 20=100", "12=0 22=100 32=100", "10=0 20=100 32=100");
+}
+
+static void by_interval_a_reset_is_seen_once(void **state)
+{
+    (void)state;
+    assert_spliced("10=90 20=1 30=11", "12=92 22=3 32=13 42=23", "10=90 20=1 30=11 42=23");
+    assert_spliced("10=90 20=100", "12=92 22=102 32=3", "10=90 20=100 32=3");
+    assert_spliced("10=90 20=1", "12=92 22=3 32=13", "10=90 20=1 32=13");
+}
+
+static void functions_say_what_they_want(void **state)
+{
+    (void)state;
+    assert_int_equal(view_wish_of(STR("rate")), WISH_COUNTER);
+    assert_int_equal(view_wish_of(STR("sum")), WISH_AVERAGE);
+    assert_int_equal(view_wish_of(STR("sum_over_time")), WISH_SUM);
+    assert_int_equal(view_wish_of(STR_EMPTY), WISH_AVERAGE);
+    assert_int_equal(view_resolution(3600000, STR("rate"), 600000), 300000);
+    assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 3600000);
+}
+
+/* ---- verbs: samples are in the text of lib/samples_text.h ---- */
+
+static struct {
+    struct store_chunk v[8];
+    size_t n;
+} given[4];
+static size_t replicas_count;
+
+static void begin(void)
+{
+    memset(given, 0, sizeof given);
+    replicas_count = 1;
+}
+
+static void replica(void)
+{
+    replicas_count++;
+}
+
+/* chunk SAMPLES; chunk [--count=SAMPLES] [--sum=] [--min=] [--max=] [--counter=] */
+static void chunk(void)
+{
+    static const char *const parts[STORE_PARTS] = { "", "count", "sum", "min", "max", "counter" };
+    struct store_chunk *c = &given[replicas_count - 1].v[given[replicas_count - 1].n++];
+    for (size_t i = STORE_PARTS; i-- > 0;) {
+        const struct encoded_chunk e =
+            chunk_of_text(i ? scenario_option(parts[i]) : scenario_word(1));
+        c->parts[i] = (struct aggr_part){ e.encoding, e.bytes };
+        c->mint = e.encoding ? e.mint : c->mint;
+        c->maxt = e.encoding ? e.maxt : c->maxt;
+    }
+}
+
+/* read (by penalty, the first replica's chunks) or splice (by interval) [FUNCTION] [--one-lane] [--from= --to=] [--query-from= --query-to=].
+ * What the columns had before stays. */
+static void read_samples(void)
+{
+    const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
+    const enum view_wish wish = view_wish_of(scenario_word(1));
+    struct view_series v[ARRAY_LEN(given)];
+    struct columns out = { 0 };
+    struct err err;
+    for (size_t i = 0; i < replicas_count; i++)
+        v[i] = (struct view_series){ given[i].v,
+                                     given[i].n,
+                                     wish,
+                                     scenario_span("query-from", INT64_MIN),
+                                     scenario_span("query-to", INT64_MAX),
+                                     !scenario_has("one-lane"),
+                                     wish == WISH_COUNTER };
+    columns_push(&out, INT64_MAX, 7);
+    if (str_eq(scenario_word(0), STR("read"))
+            ? view_series_read(v, mint, maxt, &out, &err)
+            : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
+        assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
+        scenario_say("%s", columns_as_text(&(struct columns){ .t = out.t + 1,
+                                                              .v = out.v + 1,
+                                                              .n = out.n - 1,
+                                                              .ht = out.ht,
+                                                              .h = out.h,
+                                                              .hn = out.hn }));
+    } else {
+        scenario_say_err(&err);
+    }
+    columns_deinit(&out);
+}
+
+/* wants FUNCTION [--range=]: of chunks of up to an hour */
+static void wants(void)
+{
+    scenario_say("aggregates %#x, of %lld ms at most",
+                 view_aggregates(view_wish_of(scenario_word(1))),
+                 (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
+}
+
+static const struct scenario_verb verbs[] = {
+    { "anew", begin },
+    { "replica", replica },
+    { "chunk", chunk },
+    { "read", read_samples },
+    { "splice", read_samples },
+    { "wants", wants },
+    { 0 },
+};
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_end_of_a_series_stays_a_marker),
+        cmocka_unit_test(a_replica_is_followed_until_it_is_silent),
+        cmocka_unit_test(counters_do_not_fall_when_replicas_change),
+        cmocka_unit_test(by_interval_one_missed_sample_is_filled),
+        cmocka_unit_test(by_interval_counters_neither_dip_nor_spike),
+        cmocka_unit_test(by_interval_a_reset_is_seen_once),
+        cmocka_unit_test(functions_say_what_they_want),
+    };
+    static const char *const paths[] = { "tests/unit/longterm/querier/dedup.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths) || failed;
+}

@@ -1,0 +1,124 @@
+/* What several stores say of exemplars, rules, targets and metadata, as one answer. Messages are in the text of lib/pb_text.h. */
+#include "longterm/querier/exemplars_int.h"
+
+#include "base/mem.h"
+#include "lib/pb_text.h"
+#include "lib/scenario.h"
+#include "longterm/querier/rules.h"
+#include "longterm/querier/targets.h"
+
+static struct str messages[16];
+static size_t messages_count;
+
+static void begin(void)
+{
+    messages_count = 0;
+}
+
+static void told(void)
+{
+    assert_true(messages_count < ARRAY_LEN(messages));
+    messages[messages_count++] = pb_of_text(scenario_more().n ? scenario_more() : scenario_word(1));
+}
+
+static struct str_list list_of(const char *option)
+{
+    struct str *v = arena_alloc_array(scenario_arena(), 4, sizeof *v);
+    size_t n = 0;
+    for (struct str rest = scenario_option(option); rest.n && str_split(&rest, ',', &v[n]);)
+        n++;
+    return (struct str_list){ v, n };
+}
+
+/* Of the step's words; none is a regular expression. */
+static size_t read_sets(struct matchers *sets)
+{
+    size_t n = 0;
+    struct err err;
+    for (; scenario_word(n + 1).n; n++)
+        assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_word(n + 1),
+                                   &sets[n], &(struct matcher_notice){ 0 }, &err));
+    return n;
+}
+
+/* exemplars [MATCHERS] [--without=] */
+static void exemplars(void)
+{
+    struct view_exemplars all = { .arena = scenario_arena(), .replica_labels = list_of("without") };
+    struct matchers ms = { 0 };
+    struct exemplar_series *v;
+    size_t n;
+    read_sets(&ms);
+    for (size_t i = 0; i < messages_count; i++) {
+        char *copy = mem_dup(messages[i].p, messages[i].n);
+        view_exemplars_add(&all, str_of(copy, messages[i].n), &ms);
+        mem_free(copy);
+    }
+    view_exemplars_finish(&all, &v, &n);
+    for (size_t i = 0; i < n; i++) {
+        scenario_say("%s", scenario_show(v[i].labels));
+        for (const struct exemplar *x = v[i].v; x < v[i].v + v[i].n; x++)
+            scenario_say("  %s %g @%lld%s", scenario_show(x->labels), x->value, (long long)x->t,
+                         x->has_t ? "" : " untimed");
+    }
+}
+
+/* Without members that are empty, 0 or never. */
+static void say_json(struct buf *json)
+{
+    static const char *const zeros[] = {
+        ":\"\",", ":0,", ":{},", ":[],", ":\"0001-01-01T00:00:00Z\",", ":\"WARN\","
+    };
+    struct buf out = { 0 };
+    for (size_t i = 0; i < json->n; i++) {
+        buf_byte(&out, json->p[i]);
+        for (size_t k = 0; k < ARRAY_LEN(zeros); k++)
+            if (str_ends(buf_view(&out), str_c(zeros[k])))
+                buf_truncate(
+                    &out,
+                    str_rfind_byte(str_sub(buf_view(&out), 0, out.n - strlen(zeros[k]) - 1), '"'));
+    }
+    scenario_say("%s", out.p);
+    buf_deinit(&out);
+    buf_deinit(json);
+}
+
+/* rules [MATCHERS...] [--without=] [--names=] [--groups=] [--files=]; alerts; targets [--without=]; metadata [--limit=N] */
+static void answer(void)
+{
+    const struct str verb = scenario_word(0);
+    struct matchers sets[2];
+    const struct view_rules_filter filter = {
+        list_of("without"), list_of("names"), list_of("groups"), list_of("files"), sets,
+        read_sets(sets)
+    };
+    struct buf json = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &json);
+    if (str_eq(verb, STR("targets")))
+        view_targets_write(scenario_arena(), messages, messages_count, &filter.replica_labels, &w);
+    else if (str_eq(verb, STR("metadata")))
+        view_metadata_write(scenario_arena(), messages, messages_count,
+                            scenario_number("limit", -1), &w);
+    else
+        view_rules_write(scenario_arena(), messages, messages_count, &filter,
+                         str_eq(verb, STR("alerts")), &w);
+    say_json(&json);
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "told", told },
+        { "exemplars", exemplars },
+        { "rules", answer },
+        { "alerts", answer },
+        { "targets", answer },
+        { "metadata", answer },
+        { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/querier/exemplars.scn",
+                                         "tests/unit/longterm/querier/rules.scn",
+                                         "tests/unit/longterm/querier/targets.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths);
+}

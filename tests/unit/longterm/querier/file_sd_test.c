@@ -1,0 +1,46 @@
+/* Addresses out of files. */
+#include "longterm/querier/file_sd.h"
+
+#include "lib/spy_bucket.h"
+
+static void say_list(const char *title, const struct str_list *l)
+{
+    for (size_t i = 0; i < l->n; i++)
+        scenario_say("%s%.*s", title, STR_ARG(l->v[i]));
+}
+
+/* targets PATTERN [PATTERN]: behind one that was there */
+static void targets(void)
+{
+    const struct str patterns[] = { scenario_word(1), scenario_word(2) };
+    struct str_list found = { &STR("before"), 1 };
+    struct err err;
+    if (!listed_targets(site.fs, scenario_arena(),
+                        &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
+        scenario_say_err(&err);
+    say_list("", &found);
+}
+
+/* endpoints [TEXT] [--file=PATH] */
+static void endpoints(void)
+{
+    const struct listed_files f = { .fs = site.fs,
+                                    .config =
+                                        scenario_more().n ? scenario_more() : scenario_word(1),
+                                    .config_file = scenario_option("file") };
+    struct str_list found = { 0 }, strict = { 0 };
+    struct err err;
+    if (!listed_endpoints(&f, scenario_arena(), &found, &strict, &err))
+        scenario_say_err(&err);
+    say_list("", &found);
+    say_list("strict ", &strict);
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "targets", targets }, { "endpoints", endpoints }, SPY_BUCKET_VERBS, { 0 }
+    };
+    return scenario_main(&(struct scenario_world){ spy_bucket_begin, spy_bucket_end, verbs },
+                         (const char *const[]){ "tests/unit/longterm/querier/file_sd.scn", NULL });
+}

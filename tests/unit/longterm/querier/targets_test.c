@@ -1,0 +1,120 @@
+/* Targets and metadata of two servers as one answer. The messages are made of JSON, as a sidecar makes them. */
+#include "longterm/querier/targets.h"
+
+#include "base/wire/pb.h"
+#include "longterm/storeapi/metadata_apis.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+struct seen {
+    struct arena arena;
+    struct str messages[16];
+    size_t n;
+    struct buf out;
+    struct json_writer w;
+};
+
+static bool hear(void *arg, struct str message)
+{
+    struct seen *s = arg;
+    struct pb_reader r;
+    struct pb_field f;
+    pb_reader_init(&r, arena_str(&s->arena, message));
+    while (pb_next(&r, &f))
+        s->messages[s->n++] = f.bytes;
+    return true;
+}
+
+static void add(struct seen *s, enum store_topic t, const char *replica, const char *json)
+{
+    const struct label l = { STR("replica"), str_c(replica) };
+    struct err err;
+    if (!store_topic_send(t, str_c(json), (struct labels){ &l, 1 }, hear, s, &err))
+        fail_msg("%s", err.text);
+}
+
+static void begin(struct seen *s)
+{
+    *s = (struct seen){ 0 };
+    arena_init(&s->arena, ARENA_NO_LIMIT);
+    json_writer_init(&s->w, &s->out);
+}
+
+static void end(struct seen *s, const char *want)
+{
+    buf_byte(&s->out, '\0');
+    assert_string_equal(s->out.p, want);
+    buf_deinit(&s->out);
+    arena_deinit(&s->arena);
+}
+
+static void the_target_that_is_down_stays_and_of_those_the_newest(void **state)
+{
+    static const struct str own[] = { STR_INIT("replica") };
+    const struct str_list replica = { own, 1 };
+    struct seen s;
+    (void)state;
+    begin(&s);
+    add(&s, TOPIC_TARGETS, "a",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],"
+        "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    add(&s, TOPIC_TARGETS, "b",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],"
+        "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    add(&s, TOPIC_TARGETS, "c",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},"
+        "\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
+    view_targets_write(&s.arena, s.messages, s.n, &replica, &s.w);
+    end(&s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":"
+            "\"\",\"scrapeUrl\":\"u\",\"globalUrl\":\"\",\"lastError\":\"\","
+            "\"lastScrape\":\"2025-03-15T16:00:01Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}]"
+            ",\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+}
+
+static void what_is_said_of_a_metric_is_there_once(void **state)
+{
+    struct seen s;
+    (void)state;
+    begin(&s);
+    add(&s, TOPIC_METADATA, "a",
+        "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
+    add(&s, TOPIC_METADATA, "b",
+        "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":"
+        "\"i\",\"unit\":\"\"}],\"x\":[{\"type\":\"info\",\"help\":\"\",\"unit\":\"s\"}]}");
+    view_metadata_write(&s.arena, s.messages, s.n, 1, &s.w);
+    end(&s, "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\","
+            "\"help\":\"i\",\"unit\":\"\"}]}");
+}
+
+static void damaged_messages_hurt_nobody(void **state)
+{
+    const struct str_list none = { NULL, 0 };
+    struct seen s;
+    (void)state;
+    begin(&s);
+    add(&s, TOPIC_TARGETS, "a",
+        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"lastScrape\":\"2025-03-15T16:00:01.5Z\","
+        "\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":null}");
+    const struct str whole = s.messages[0];
+    for (size_t cut = 0; cut < whole.n; cut++) {
+        const struct str part = str_sub(whole, 0, cut);
+        view_targets_write(&s.arena, &part, 1, &none, &s.w);
+        view_metadata_write(&s.arena, &part, 1, -1, &s.w);
+    }
+    buf_reset(&s.out);
+    end(&s, "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+                                            the_target_that_is_down_stays_and_of_those_the_newest),
+                                        cmocka_unit_test(what_is_said_of_a_metric_is_there_once),
+                                        cmocka_unit_test(damaged_messages_hurt_nobody) };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,394 @@
+/* remote/send: what is put into a message is what a receiver reads out of it. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/mem.h"
+#include "base/rng.h"
+#include "base/wire/pb.h"
+#include "base/wire/snappy.h"
+#include "longterm/remote/receive.h"
+#include "longterm/remote/send/batch_int.h"
+#include "model/storage/memory.h"
+
+#include <stdio.h>
+
+#define NOW INT64_C(1700000000000)
+
+struct fixture {
+    struct symtab *texts;
+    struct series_table table;
+    struct message_writer writer;
+    struct out_batch *batch;
+    size_t packed_bytes; /* of the last message of 1.0 */
+};
+
+static void begin(struct fixture *f)
+{
+    *f = (struct fixture){ .texts = symtab_new(), .batch = out_batch_new() };
+    f->writer.texts = f->texts;
+    series_table_init(&f->table, f->texts);
+}
+
+static void end(struct fixture *f)
+{
+    out_batch_free(f->batch);
+    series_table_deinit(&f->table);
+    message_writer_deinit(&f->writer);
+    symtab_free(f->texts);
+}
+
+static struct out_series *add_series(struct fixture *f, uint64_t ref, const char *name)
+{
+    bool dropped;
+    struct label ls[] = { { STR("__name__"), str_c(name) }, { STR("job"), STR("j") } };
+    series_table_put(&f->table, &(struct tail_series){ ref, { ls, ARRAY_LEN(ls) } }, 1);
+    return series_table_get(&f->table, ref, &dropped);
+}
+
+static void write_v1(struct fixture *f, int64_t oldest, struct buf *plain, struct message_result *r)
+{
+    struct buf packed = { 0 };
+    struct err err = { 0 };
+    const struct message_request q = { .batch = f->batch, .oldest = oldest };
+    message_write_v1(&f->writer, &q, &packed, r);
+    assert_true(snappy_decode(buf_view(&packed), SIZE_MAX, plain, &err) && packed.p[packed.n] == 0);
+    f->packed_bytes = packed.n;
+    buf_deinit(&packed);
+}
+
+/* Number of samples that the receiver took, by name. */
+static size_t samples_of(struct storage *st, const char *name)
+{
+    struct arena a;
+    struct querier *q;
+    struct series_set *set;
+    struct series *s;
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    struct matcher m = { .op = MATCH_EQ, .name = STR("__name__"), .value = str_c(name) };
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err));
+    assert_true(querier_select(q, &(struct matchers){ &m, 1 }, NULL, &set, &err) &&
+                series_set_next(set, &s, &err));
+    if (s)
+        assert_true(series_read(s, 0, INT64_MAX, &c, &err));
+    size_t n = c.n + c.hn;
+    columns_deinit(&c);
+    querier_close(q);
+    arena_deinit(&a);
+    return n;
+}
+
+static void a_receiver_reads_what_was_written(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf plain = { 0 };
+    struct write_answer answer;
+    struct storage *st = memory_storage_new();
+    struct histogram_span span = { 0, 2 };
+    int64_t deltas[] = { 1, 1 };
+    const struct int_histogram h = { .count = 3, .sum = 4, .positive = { &span, 1, deltas, 2 } };
+    (void)state;
+    begin(&f);
+    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b"),
+                      *c = add_series(&f, 3, "c");
+    out_batch_float(f.batch, a, NOW, 1);
+    out_batch_float(f.batch, b, NOW, 2);
+    out_batch_float(f.batch, a, NOW + 1, 3);
+    out_batch_histogram(f.batch, c, NOW, &h, NULL);
+    write_v1(&f, INT64_MIN, &plain, &r);
+    assert_int_equal(r.sent.of[OUT_FLOAT], 3);
+    assert_int_equal(r.sent.of[OUT_HISTOGRAM], 1);
+    assert_int_equal(r.highest, NOW + 1);
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct receiver *receiver = receiver_new(&(struct receiver_options){ .storage = st });
+    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &answer);
+    assert_int_equal(answer.status, 204);
+    receiver_free(receiver);
+    arena_deinit(&arena);
+    assert_int_equal(samples_of(st, "a"), 2);
+    assert_int_equal(samples_of(st, "b"), 1);
+    assert_int_equal(samples_of(st, "c"), 1);
+    buf_deinit(&plain);
+    memory_storage_free(st);
+    end(&f);
+}
+
+/* A histogram that ends has a marker that is a float. */
+static void a_series_that_changes_its_kind_stays_in_order(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf plain = { 0 };
+    struct pb_reader pb;
+    struct pb_field field;
+    struct write_answer answer;
+    struct arena arena;
+    size_t series = 0;
+    struct storage *st = memory_storage_new();
+    struct receiver *receiver = receiver_new(&(struct receiver_options){ .storage = st });
+    const struct int_histogram h = { .schema = 1 };
+    (void)state;
+    begin(&f);
+    struct out_series *a = add_series(&f, 1, "a");
+    out_batch_histogram(f.batch, a, NOW, &h, NULL);
+    out_batch_float(f.batch, a, NOW + 1, 1);
+    out_batch_histogram(f.batch, a, NOW + 2, &h, NULL);
+    write_v1(&f, INT64_MIN, &plain, &r);
+    pb_reader_init(&pb, buf_view(&plain));
+    while (pb_next(&pb, &field))
+        series++;
+    assert_int_equal(series, 3);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &answer);
+    assert_int_equal(answer.status, 204);
+    arena_deinit(&arena);
+    receiver_free(receiver);
+    memory_storage_free(st);
+    buf_deinit(&plain);
+    end(&f);
+}
+
+static void what_is_too_old_is_left_out_with_its_exemplars(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf plain = { 0 };
+    (void)state;
+    begin(&f);
+    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b");
+    out_batch_float(f.batch, a, NOW - 10, 1);
+    out_batch_exemplar(f.batch, a, STR("\x11\0\0\0\0\0\0\0\0"));
+    out_batch_float(f.batch, b, NOW, 1);
+    write_v1(&f, NOW, &plain, &r);
+    assert_int_equal(r.sent.of[OUT_FLOAT], 1);
+    assert_int_equal(r.sent.of[OUT_EXEMPLAR], 0);
+    assert_int_equal(r.too_old.of[OUT_FLOAT] + r.too_old.of[OUT_EXEMPLAR], 2);
+    assert_int_equal(str_find(buf_view(&plain), STR("\x01"
+                                                    "a")),
+                     STR_NPOS);
+    buf_deinit(&plain);
+    end(&f);
+}
+
+static void symbols_stand_once_and_the_first_is_empty(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf packed = { 0 }, plain = { 0 };
+    struct err err = { 0 };
+    struct pb_reader pb;
+    struct pb_field field;
+    size_t symbols = 0, series = 0;
+    (void)state;
+    begin(&f);
+    for (uint64_t i = 1; i <= 3; i++) {
+        const char name[] = { (char)('a' + i), 0 };
+        out_batch_float(f.batch, add_series(&f, i, name), NOW, 1);
+    }
+    const struct message_request q = { .batch = f.batch, .oldest = INT64_MIN };
+    message_write_v2(&f.writer, &q, &packed, &r);
+    assert_true(snappy_decode(buf_view(&packed), 1 << 20, &plain, &err));
+    pb_reader_init(&pb, buf_view(&plain));
+    while (pb_next(&pb, &field)) {
+        if (field.number == 4 && symbols++ == 0)
+            assert_int_equal(field.bytes.n, 0);
+        series += field.number == 5;
+    }
+    assert_false(pb.failed);
+    assert_int_equal(symbols, 1 + 3 + 3); /* "", __name__, job, j and three names */
+    assert_int_equal(series, 3);
+    buf_deinit(&packed);
+    buf_deinit(&plain);
+    end(&f);
+}
+
+/* A series with labels of any length and a few samples, into the batch and as plain protobuf. Lengths in tens make many alike. */
+static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_t variety,
+                       struct buf *expected)
+{
+    static const double values[] = { 0, 1, 1e9, 1e9 + 1, -0.1, 0.3 };
+    static const char text[400] = "some text";
+    struct label ls[5];
+    size_t n = 1 + rng_below(rng, ARRAY_LEN(ls)), series = pb_begin(expected, 1);
+    bool dropped;
+    for (size_t i = 0; i < n; i++) {
+        ls[i] = (struct label){ str_of(&"abcde"[i], 1),
+                                str_of(text, 1 + 10 * rng_below(rng, variety)) };
+        out_label_write(expected, ls[i].name, ls[i].value);
+    }
+    series_table_put(&f->table, &(struct tail_series){ ref, { ls, n } }, 1);
+    for (uint64_t left = variety % 2 ? 1 : 1 + rng_below(rng, 3); left; left--) {
+        double v = values[rng_below(rng, ARRAY_LEN(values))];
+        int64_t t = rng_below(rng, 8) ? NOW : (int64_t)rng_below(rng, 400) - 100;
+        size_t sample = pb_begin(expected, 2);
+        pb_write_f64(expected, 1, v);
+        pb_write_i64(expected, 2, t);
+        pb_end(expected, sample);
+        out_batch_float(f->batch, series_table_get(&f->table, ref, &dropped), t, v);
+    }
+    pb_end(expected, series);
+}
+
+static void copies_and_literals_decode_to_the_plain_message(void **state)
+{
+    struct fixture f;
+    struct rng rng;
+    struct message_result r;
+    uint64_t ref = 0;
+    (void)state;
+    begin(&f);
+    rng_seed(&rng, 1);
+    for (uint32_t variety = 1; variety < 40; variety++) {
+        struct buf plain = { 0 }, expected = { 0 };
+        out_batch_reset(f.batch);
+        f.batch->number = variety;
+        for (int i = 0; i < 700; i++)
+            add_random(&f, &rng, ++ref, variety, &expected);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
+        assert_int_equal(r.sent.of[OUT_FLOAT], f.batch->n);
+        buf_deinit(&plain);
+        buf_deinit(&expected);
+    }
+    end(&f);
+}
+
+static void a_reference_may_go_to_another_series_while_the_first_waits(void **state)
+{
+    struct fixture f;
+    (void)state;
+    begin(&f);
+    struct out_series *first = add_series(&f, 1, "first");
+    assert_true(str_eq(out_series_name(f.texts, add_series(&f, 1, "second")), STR("second")));
+    assert_true(str_eq(out_series_name(f.texts, first), STR("first")));
+    end(&f);
+}
+
+/* Scrapes as they are: 12 metrics of the same 40 label sets each. `values`: how those of neighbours differ. */
+enum values { ALL_ZERO, SMALL_COUNTS, LARGE_COUNTS, REPEATED_FRACTIONS };
+static void add_scrapes(struct fixture *f, enum values values, int scrapes)
+{
+    for (int scrape = 0; scrape < scrapes; scrape++)
+        for (unsigned i = 0; i < 12 * 40; i++) {
+            char name[48], path[24];
+            const double v[] = { 0, i % 7, 1e12 + i * i, 0.1 * (i % 40) };
+            bool dropped;
+            snprintf(name, sizeof name, "http_server_%.*s_total", (int)(8 + i / 40),
+                     "requests_in_flight_now");
+            snprintf(path, sizeof path, "/api/v1/items/%u", i % 40);
+            const struct label ls[] = { { STR("__name__"), str_c(name) },
+                                        { STR("cluster"), STR("production-europe-west") },
+                                        { STR("code"), i % 2 ? STR("200") : STR("500") },
+                                        { STR("instance"), STR("web-7.example.org:9100") },
+                                        { STR("job"), STR("frontend") },
+                                        { STR("path"), str_c(path) } };
+            series_table_put(&f->table, &(struct tail_series){ i, { ls, ARRAY_LEN(ls) } }, 1);
+            out_batch_float(f->batch, series_table_get(&f->table, i, &dropped),
+                            NOW + scrape * 15000, v[values]);
+        }
+}
+
+/* ME3. The bytes are what was reached: a change may lower them, and has to say why it raises them. */
+static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
+{
+    static const struct {
+        enum values values;
+        int scrapes;
+        size_t bytes_max;
+    } rows[] = {
+        { ALL_ZERO, 1, 8991 },           { SMALL_COUNTS, 1, 10324 }, { LARGE_COUNTS, 1, 10154 },
+        { REPEATED_FRACTIONS, 1, 9299 }, { SMALL_COUNTS, 2, 8381 },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct fixture f;
+        struct message_result r;
+        struct buf plain = { 0 };
+        begin(&f);
+        f.batch->number = 1;
+        add_scrapes(&f, rows[i].values, rows[i].scrapes);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_int_equal(f.writer.plain.n > 0,
+                         rows[i].scrapes > 1); /* times that alternate need the search */
+        assert_in_range(f.packed_bytes, 1, rows[i].bytes_max);
+        buf_deinit(&plain);
+        end(&f);
+    }
+}
+
+/* Lengths of one to four bytes, of a series and of the whole. */
+static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void **state)
+{
+    static const size_t lengths[] = {
+        88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20
+    };
+    struct buf name = { 0 };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
+        struct fixture f;
+        struct message_result r;
+        struct buf plain = { 0 }, expected = { 0 };
+        begin(&f);
+        buf_fill(&name, 'x', lengths[i] - name.n);
+        out_batch_float(f.batch, add_series(&f, 1, name.p), 1, 0);
+        size_t series = pb_begin(&expected, 1);
+        out_label_write(&expected, STR("__name__"), buf_view(&name));
+        out_label_write(&expected, STR("job"), STR("j"));
+        pb_write_str(&expected, 2, STR("\x09\0\0\0\0\0\0\0\0\x10\x01"));
+        pb_end(&expected, series);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
+        assert_true(f.packed_bytes < 60 + plain.n / 10);
+        out_batch_exemplar(f.batch, f.batch->v->series, buf_view(&name));
+        message_write_v2(&f.writer, &(struct message_request){ .batch = f.batch }, &plain, &r);
+        assert_int_equal(f.writer.plain.capacity == 0, i + 1 == ARRAY_LEN(lengths));
+        assert_int_equal(f.writer.series.capacity == 0, i + 1 == ARRAY_LEN(lengths));
+        buf_deinit(&plain);
+        buf_deinit(&expected);
+        end(&f);
+    }
+    buf_deinit(&name);
+}
+
+static void labels_of_a_message_four_billion_messages_ago_are_forgotten(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf first = { 0 }, later = { 0 };
+    (void)state;
+    begin(&f);
+    out_batch_float(f.batch, add_series(&f, 1, "a"), 0, 1);
+    const struct message_request q = { .batch = f.batch };
+    message_write_v2(&f.writer, &q, &first, &r);
+    f.writer.stamp = UINT32_MAX;
+    for (int i = 0; i < 2; i++) {
+        message_write_v2(&f.writer, &q, &later, &r);
+        assert_true(str_eq(buf_view(&first), buf_view(&later)));
+    }
+    buf_deinit(&first);
+    buf_deinit(&later);
+    end(&f);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_receiver_reads_what_was_written),
+        cmocka_unit_test(a_series_that_changes_its_kind_stays_in_order),
+        cmocka_unit_test(what_is_too_old_is_left_out_with_its_exemplars),
+        cmocka_unit_test(symbols_stand_once_and_the_first_is_empty),
+        cmocka_unit_test(copies_and_literals_decode_to_the_plain_message),
+        cmocka_unit_test(a_reference_may_go_to_another_series_while_the_first_waits),
+        cmocka_unit_test(a_scrape_is_packed_to_a_ninth_without_its_text),
+        cmocka_unit_test(a_long_label_is_packed_by_a_search_and_its_memory_is_given_back),
+        cmocka_unit_test(labels_of_a_message_four_billion_messages_ago_are_forgotten),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,174 @@
+/* remote/receive: names, units and buckets of OpenTelemetry as Prometheus has them. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "longterm/remote/receive.h"
+#include "longterm/remote/receive/otlp_int.h"
+
+static void named(enum otlp_translation how, const char *name, const char *unit,
+                  enum otlp_kind kind, const char *want)
+{
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    bool ok = otlp_metric_name(&b, how, str_c(name), str_c(unit), kind, &err);
+    buf_byte(&b, 0);
+    assert_string_equal(ok ? b.p : "refused", want);
+    buf_deinit(&b);
+}
+
+static void metrics_get_their_unit_and_type_once(void **state)
+{
+    (void)state;
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM,
+          "http_server_duration_seconds");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "net_io_total.x", "By/s", OTLP_COUNTER,
+          "net_io_x_bytes_per_second_total");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "ratio.used", "1", OTLP_GAUGE, "used_ratio");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "2xx", "{request}", OTLP_SUM, "_2xx");
+    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "..", "", OTLP_GAUGE, "refused");
+    named(OTLP_UNDERSCORE_WITHOUT_SUFFIXES, "a..b__c", "s", OTLP_COUNTER, "a_b__c");
+    named(OTLP_UTF8_WITH_SUFFIXES, "a.b", "ms", OTLP_COUNTER, "a.b_milliseconds_total");
+    named(OTLP_UTF8_WITH_SUFFIXES, "a.total", "", OTLP_COUNTER, "a_total");
+    named(OTLP_NO_TRANSLATION, "a.b", "ms", OTLP_COUNTER, "a.b");
+}
+
+static void labelled(const struct otlp_config *c, const char *name, const char *want)
+{
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    bool ok = otlp_label_name(&b, c, str_c(name), &err);
+    buf_byte(&b, 0);
+    assert_string_equal(ok ? b.p : "refused", want);
+    buf_deinit(&b);
+}
+
+static void labels_are_escaped_as_configured(void **state)
+{
+    struct otlp_config c = { .label_name_underscore_sanitization = true,
+                             .label_name_preserve_multiple_underscores = true };
+    (void)state;
+    labelled(&c, "a..b", "a__b");
+    labelled(&c, "1st", "key_1st");
+    labelled(&c, "_own", "key_own");
+    labelled(&c, "__x__", "__x__");
+    labelled(&c, "\xc3\xbc", "key_"); /* one letter, one underscore */
+    c.label_name_preserve_multiple_underscores = c.label_name_underscore_sanitization = false;
+    labelled(&c, "a..b", "a_b");
+    labelled(&c, "_", "refused");
+    c.translation = OTLP_NO_TRANSLATION;
+    labelled(&c, "a..b", "a..b");
+}
+
+static void buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets(void **state)
+{
+    struct arena a;
+    const uint64_t counts[] = { 1, 0, 0, 0, 0, 2, 3 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct int_side s = otlp_buckets(&a, counts, 7, -2, 0, true);
+    assert_int_equal(s.spans_count, 2);
+    assert_int_equal(s.spans[0].offset, -1);
+    assert_int_equal(s.spans[0].length, 1);
+    assert_int_equal(s.spans[1].offset, 4);
+    assert_int_equal(s.spans[1].length, 2);
+    assert_int_equal(s.deltas_count, 3);
+    s = otlp_buckets(&a, counts, 7, 0, 2, true); /* 0..3 and 4..6 */
+    assert_int_equal(s.spans_count, 1);
+    assert_int_equal(s.deltas_count, 2);
+    assert_int_equal(s.deltas[0], 1);
+    assert_int_equal(s.deltas[1], 4);
+    s = otlp_buckets(&a, (const uint64_t[]){ 1, 0, 0, 0, 2, 3 }, 6, 0, 1, true); /* 1, 0 and 5 */
+    assert_int_equal(s.deltas_count, 3);
+    assert_int_equal(s.deltas[1], -1);
+    assert_int_equal(s.deltas[2], 5);
+    arena_deinit(&a);
+}
+
+static void lists_are_json_that_is_not_meant_for_html(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    otlp_value_text(&b, STR("\x2a\x07\x0a\x05\x0a\x03<&>"));
+    assert_true(str_eq(buf_view(&b), STR("[\"<&>\"]")));
+    buf_deinit(&b);
+}
+
+static void members_of_json_may_have_the_names_of_the_proto_file(void **state)
+{
+    (void)state;
+    struct arena a;
+    struct buf camel = { 0 }, snake = { 0 };
+    struct err err = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(otlp_from_json(
+        &a, STR("{\"resourceMetrics\":[{\"scopeMetrics\":[{\"schemaUrl\":\"u\"}]}]}"), &camel,
+        &err));
+    assert_true(otlp_from_json(
+        &a,
+        STR("{\"resource_metrics\":[{\"scope_metrics\":[{\"schema_url\":\"u\",\"schema_\":1}]}]}"),
+        &snake, &err));
+    assert_true(camel.n && str_eq(buf_view(&camel), buf_view(&snake)));
+    buf_deinit(&camel);
+    buf_deinit(&snake);
+    arena_deinit(&a);
+}
+
+static void a_name_of_any_number_of_words_gets_its_suffixes(void **state)
+{
+    struct buf name = { 0 };
+    struct err err;
+    (void)state;
+    for (size_t words = 1; words < 140; words++) {
+        struct buf made = { 0 };
+        buf_c(&name, words > 1 ? "..a" : "a");
+        assert_true(otlp_metric_name(&made, OTLP_UNDERSCORE_WITH_SUFFIXES, buf_view(&name),
+                                     STR("By/s"), OTLP_COUNTER, &err));
+        assert_true(str_ends(buf_view(&made), STR("a_bytes_per_second_total")));
+        assert_true(words > 127 || made.n == 2 * words + strlen("bytes_per_second_total"));
+        buf_deinit(&made);
+    }
+    buf_deinit(&name);
+}
+
+static void a_set_of_labels_stays_sorted_and_an_empty_value_removes(void **state)
+{
+    static const struct {
+        const char *name, *value, *then;
+    } steps[] = {
+        { "b", "", "{}" },
+        { "b", "1", "{b=\"1\"}" },
+        { "c", "2", "{b=\"1\", c=\"2\"}" },
+        { "a", "3", "{a=\"3\", b=\"1\", c=\"2\"}" },
+        { "c", "4", "{a=\"3\", b=\"1\", c=\"4\"}" },
+        { "a", "", "{b=\"1\", c=\"4\"}" },
+        { "c", "", "{b=\"1\"}" },
+        { "c", "5", "{b=\"1\", c=\"5\"}" },
+    };
+    struct label room[3];
+    struct label_set s = { room, 0 };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        struct buf b = { 0 };
+        label_set_put(&s, str_c(steps[i].name), str_c(steps[i].value));
+        labels_write_prometheus(&b, (struct labels){ s.v, s.n });
+        assert_string_equal(b.p, steps[i].then);
+        buf_deinit(&b);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(metrics_get_their_unit_and_type_once),
+        cmocka_unit_test(labels_are_escaped_as_configured),
+        cmocka_unit_test(buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets),
+        cmocka_unit_test(lists_are_json_that_is_not_meant_for_html),
+        cmocka_unit_test(members_of_json_may_have_the_names_of_the_proto_file),
+        cmocka_unit_test(a_name_of_any_number_of_words_gets_its_suffixes),
+        cmocka_unit_test(a_set_of_labels_stays_sorted_and_an_empty_value_removes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,178 @@
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/wire/pb.h"
+#include "longterm/remote/receive.h"
+#include "model/storage/memory.h"
+
+#define NOW INT64_C(1700000000000)
+
+/* A store that is short of memory: it does not take the series "new". */
+struct capped {
+    struct storage base;
+    struct storage *inner;
+};
+static const struct appender_ops *inner_ops;
+
+static enum append_status capped_sample(struct appender *a, series_ref *ref,
+                                        const struct labels *ls, int64_t t, double v)
+{
+    return str_eq(labels_get(*ls, STR("__name__")), STR("new"))
+               ? APPEND_SERIES_CAPPED
+               : inner_ops->sample(a, ref, ls, t, v);
+}
+
+static bool capped_appender(struct storage *st, const struct append_options *o, struct appender **a,
+                            struct err *err)
+{
+    static struct appender_ops ops;
+    assert_true(storage_appender(container_of(st, struct capped, base)->inner, o, a, err));
+    inner_ops = (*a)->ops;
+    ops = *inner_ops;
+    ops.sample = capped_sample;
+    (*a)->ops = &ops;
+    return true;
+}
+
+/* Of one point, which has one attribute. */
+static void gauge(struct buf *b, const char *name, const char *key, const char *value)
+{
+    size_t metric = pb_begin(b, 2);
+    pb_write_str(b, 1, str_c(name));
+    if (str_ends(str_c(name), STR("ratio")))
+        pb_write_str(b, 3, STR("1"));
+    size_t data = pb_begin(b, 5), point = pb_begin(b, 1);
+    pb_write_fixed64(b, 3, NOW * 1000000);
+    size_t attribute = pb_begin(b, 7);
+    pb_write_str(b, 1, str_c(key));
+    size_t any = pb_begin(b, 2);
+    pb_write_str(b, 1, str_c(value));
+    const size_t open[] = { any, attribute, point, data, metric };
+    for (size_t i = 0; i < ARRAY_LEN(open); i++)
+        pb_end(b, open[i]);
+}
+
+/* Empties `metrics`. */
+static void resource(struct buf *b, struct buf *metrics)
+{
+    size_t at = pb_begin(b, 1);
+    pb_write_str(b, 2, buf_view(metrics));
+    pb_end(b, at);
+    buf_deinit(metrics);
+}
+
+/* Empties the message. `stored`: the labels of the series that have samples afterwards. */
+static void check(struct buf *message, enum otlp_translation how, int status, const char *stored)
+{
+    static const struct storage_ops ops = { .appender = capped_appender };
+    struct capped st = { { &ops }, memory_storage_new() };
+    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = &st.base });
+    const struct otlp_config config = { .translation = how,
+                                        .promote_all_resource_attributes = true };
+    struct write_answer answer;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    receiver_write_otlp(r, &(struct otlp_settings){ .config = &config }, &a, buf_view(message), NOW,
+                        &answer);
+    assert_int_equal(answer.status, status);
+
+    struct querier *q;
+    struct series_set *set;
+    struct series *s;
+    struct err err = { 0 };
+    buf_reset(message);
+    assert_true(storage_querier(st.inner, &a, NOW, NOW, &q, &err) &&
+                querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
+    while (series_set_next(set, &s, &err) && s)
+        labels_write_prometheus(message, s->labels);
+    assert_string_equal(arena_printf(&a, "%.*s", STR_ARG(buf_view(message))).p, stored);
+    querier_close(q);
+    buf_deinit(message);
+    arena_deinit(&a);
+    receiver_free(r);
+    memory_storage_free(st.inner);
+}
+
+static void a_series_without_room_costs_no_other(void **state)
+{
+    (void)state;
+    struct buf m = { 0 }, metrics = { 0 };
+    gauge(&metrics, "new", "k", "v");
+    resource(&m, &metrics);
+    gauge(&metrics, "known", "k", "v");
+    resource(&m, &metrics);
+    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
+}
+
+static void what_is_wrong_stays_so_behind_a_series_without_room(void **state)
+{
+    (void)state;
+    struct buf m = { 0 }, metrics = { 0 };
+    gauge(&metrics, "known", "k", "v");
+    gauge(&metrics, "new", "k", "v");
+    gauge(&metrics, "wrong", "", "v");
+    resource(&m, &metrics);
+    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "");
+}
+
+static void bytes_that_are_no_utf8_are_replaced(void **state)
+{
+    (void)state;
+    struct buf m = { 0 }, metrics = { 0 };
+    gauge(&metrics, "m\xff", "k\xff", "cut \xc3");
+    resource(&m, &metrics);
+    check(&m, OTLP_NO_TRANSLATION, 204, "{__name__=\"m\uFFFD\", \"k\uFFFD\"=\"cut \uFFFD\"}");
+    gauge(&metrics, "m\u00E9ratio", "k", "v"); /* the byte before an ending goes with it */
+    resource(&m, &metrics);
+    check(&m, OTLP_UTF8_WITH_SUFFIXES, 204, "{__name__=\"m\uFFFD_ratio\", k=\"v\"}");
+}
+
+static void a_metric_without_points_costs_nothing(void **state)
+{
+    (void)state;
+    struct buf m = { 0 }, metrics = { 0 };
+    size_t at = pb_begin(&metrics, 2);
+    pb_write_str(&metrics, 1, STR("idle"));
+    pb_write_str(&metrics, 5, STR_EMPTY);
+    pb_end(&metrics, at);
+    gauge(&metrics, "busy", "k", "v");
+    resource(&m, &metrics);
+    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"busy\", k=\"v\"}");
+}
+
+static void of_promoted_attributes_that_become_one_label_the_last_counts(void **state)
+{
+    (void)state;
+    static const char *const keys[] = { "a_b", "a.b" };
+    struct buf m = { 0 };
+    size_t all = pb_begin(&m, 1), at = pb_begin(&m, 1);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+        size_t attribute = pb_begin(&m, 1);
+        pb_write_str(&m, 1, str_c(keys[i]));
+        size_t any = pb_begin(&m, 2);
+        pb_write_str(&m, 1, str_c(keys[i]));
+        pb_end(&m, any);
+        pb_end(&m, attribute);
+    }
+    pb_end(&m, at);
+    at = pb_begin(&m, 2);
+    gauge(&m, "m", "k", "v");
+    pb_end(&m, at);
+    pb_end(&m, all);
+    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"m\", a_b=\"a.b\", k=\"v\"}");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_series_without_room_costs_no_other),
+        cmocka_unit_test(what_is_wrong_stays_so_behind_a_series_without_room),
+        cmocka_unit_test(bytes_that_are_no_utf8_are_replaced),
+        cmocka_unit_test(a_metric_without_points_costs_nothing),
+        cmocka_unit_test(of_promoted_attributes_that_become_one_label_the_last_counts),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,184 @@
+/* remote/send: how far a far end has come is read back, and a damaged file is as good as none. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/wire/crc.h"
+#include "lib/memfs.h"
+#include "longterm/remote/send/progress_int.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define PATH STR("far")
+
+static void places_are_read_back_and_notes_replace_them(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct progress_file f;
+    struct progress p;
+    struct err err = { 0 };
+    struct shard_progress v[2] = { { { { 3, 40 }, 5 }, { { 3, 80 }, 0 }, 1000 },
+                                   { { { 3, 90 }, 0 }, { { 3, 90 }, 0 }, INT64_MIN } };
+    (void)state;
+    progress_read(memfs_fs(m), PATH, &p);
+    progress_open(&f, memfs_fs(m), PATH);
+    assert_int_equal(p.shards, 0);
+    assert_true(progress_save(&f, &(struct progress){ 2, v }, &err));
+    v[1].done.record.segment = 4;
+    v[1].newest_t = 2000;
+    assert_true(progress_note(&f, 1, &v[1], &err));
+    progress_close(&f);
+
+    progress_read(memfs_fs(m), PATH, &p);
+    progress_open(&f, memfs_fs(m), PATH);
+    assert_int_equal(p.shards, 2);
+    assert_int_equal(item_place_cmp(p.v[0].done, v[0].done), 0);
+    assert_int_equal(item_place_cmp(p.v[0].doubt, v[0].doubt), 0);
+    assert_int_equal(p.v[1].done.record.segment, 4);
+    assert_int_equal(p.v[1].newest_t, 2000);
+    progress_deinit(&p);
+    progress_close(&f);
+    memfs_free(m);
+}
+
+static void damage_anywhere_means_none(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct progress_file f;
+    struct progress p;
+    struct err err = { 0 };
+    struct buf whole = { 0 };
+    struct shard_progress one = { { { 1, 2 }, 3 }, { { 1, 2 }, 3 }, 4 };
+    (void)state;
+    progress_read(memfs_fs(m), PATH, &p);
+    progress_open(&f, memfs_fs(m), PATH);
+    assert_true(progress_save(&f, &(struct progress){ 1, &one }, &err));
+    progress_close(&f);
+    assert_true(memfs_get(m, PATH, &whole));
+    for (size_t i = 0; i < 32 + 44; i++) {
+        whole.p[i] ^= 1;
+        memfs_put(m, PATH, buf_view(&whole));
+        whole.p[i] ^= 1;
+        progress_read(memfs_fs(m), PATH, &p);
+        assert_int_equal(p.shards, 0);
+    }
+    memfs_put(m, PATH, str_sub(buf_view(&whole), 0, 50));
+    progress_read(memfs_fs(m), PATH, &p);
+    assert_int_equal(p.shards, 0);
+    buf_deinit(&whole);
+    memfs_free(m);
+}
+
+/* The file as the header draws it, with so many equal shards. */
+static struct buf drawn(const char *magic, uint32_t version, uint32_t shards)
+{
+    static const uint64_t words[] = { 1 | UINT64_C(3) << 32, 2, 4 | UINT64_C(6) << 32, 5, 7 };
+    struct buf b = { 0 };
+    buf_c(&b, magic);
+    buf_le32(&b, version);
+    buf_le32(&b, shards);
+    buf_fill(&b, 0, 12);
+    buf_le32(&b, crc32c(0, b.p, b.n));
+    while (shards--) {
+        for (size_t i = 0; i < ARRAY_LEN(words); i++)
+            buf_le64(&b, words[i]);
+        buf_le32(&b, crc32c(0, b.p + b.n - sizeof words, sizeof words));
+        buf_fill(&b, 0, 12);
+    }
+    return b;
+}
+
+static void the_file_is_as_it_is_drawn_also_after_a_note(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct shard_progress v[2] = { { { { 1, 2 }, 3 }, { { 4, 5 }, 6 }, 7 } };
+    struct buf want = drawn("tocsinRW", 1, 2), got = { 0 };
+    struct progress_file f;
+    struct err err;
+    (void)state;
+    progress_open(&f, memfs_fs(m), PATH);
+    assert_true(progress_save(&f, &(struct progress){ 1, v }, &err) &&
+                progress_save(&f, &(struct progress){ 2, v }, &err));
+    assert_true(progress_note(&f, 1, v, &err) && memfs_get(m, PATH, &got));
+    assert_true(str_eq(buf_view(&got), buf_view(&want)));
+    progress_close(&f);
+    assert_true(!f.file && !f.path.p);
+    buf_deinit(&want);
+    buf_deinit(&got);
+    memfs_free(m);
+}
+
+static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_is_not(void **state)
+{
+    static const struct {
+        const char *magic; /* NULL: no file */
+        uint32_t version, shards;
+        size_t cut, read;
+        const char *logged;
+    } rows[] = {
+        { NULL, 0, 0, 0, 0, NULL },
+        { "tocsinRW", 1, 0, 0, 0, NULL },
+        { "tocsinRW", 1, PROGRESS_SHARDS_MAX, 0, PROGRESS_SHARDS_MAX, NULL },
+        { "tocsinRW", 1, PROGRESS_SHARDS_MAX + 1, 0, 0, "begins anew\" err=" },
+        { "tocsinRW", 1, 2, 1, 0, "begins anew\" file=far" },
+        { "tocsinRW", 1, 0, 1, 0, "begins anew\" file=far" },
+        { "tocsinRW", 2, 1, 0, 0, "begins anew\" file=far" },
+        { "tocsinXX", 1, 1, 0, 0, "begins anew\" file=far" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct memfs *m = memfs_new();
+        struct buf b = drawn(rows[i].magic ? rows[i].magic : "", rows[i].version, rows[i].shards);
+        struct progress p = { .shards = 9 };
+        char line[300] = "";
+        FILE *log = tmpfile();
+        if (rows[i].magic)
+            memfs_put(m, PATH, str_sub(buf_view(&b), 0, b.n - rows[i].cut));
+        log_set_fd(fileno(log));
+        progress_read(memfs_fs(m), PATH, &p);
+        log_set_fd(STDERR_FILENO);
+        assert_int_equal(pread(fileno(log), line, sizeof line - 1, 0) > 0, rows[i].logged != NULL);
+        assert_true(!rows[i].logged || strstr(line, rows[i].logged));
+        assert_int_equal(p.shards, rows[i].read);
+        assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].doubt.index == 6 &&
+                                      p.v[0].done.record.offset == 2));
+        fclose(log);
+        progress_deinit(&p);
+        buf_deinit(&b);
+        memfs_free(m);
+    }
+}
+
+static void a_write_that_fails_is_told_once(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct shard_progress one = { .newest_t = 1 };
+    struct progress_file f;
+    struct err err;
+    (void)state;
+    progress_open(&f, memfs_fs(m), PATH);
+    assert_true(progress_save(&f, &(struct progress){ 1, &one }, &err));
+    memfs_set_faults(m, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 9 });
+    assert_false(progress_note(&f, 0, &one, &err));
+    assert_false(progress_save(&f, &(struct progress){ 1, &one }, &err));
+    assert_true(progress_note(&f, 0, &one, &err));
+    progress_close(&f);
+    memfs_free(m);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(places_are_read_back_and_notes_replace_them),
+        cmocka_unit_test(damage_anywhere_means_none),
+        cmocka_unit_test(the_file_is_as_it_is_drawn_also_after_a_note),
+        cmocka_unit_test(a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_is_not),
+        cmocka_unit_test(a_write_that_fails_is_told_once),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,247 @@
+/* remote/read: what one end serves is what the other end reads. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/wire/crc.h"
+#include "base/wire/pb.h"
+#include "base/wire/varint.h"
+#include "longterm/remote/histogram.h"
+#include "longterm/remote/read.h"
+#include "longterm/remote/read/client_int.h"
+#include "model/storage/memory.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/rechunk.h"
+
+static struct label external_label = { STR_INIT("replica"), STR_INIT("a") };
+static const struct labels external = { &external_label, 1 };
+
+static void fill(struct storage *st)
+{
+    struct appender *a;
+    struct err err = { 0 };
+    assert_true(storage_appender(st, NULL, &a, &err));
+    for (unsigned i = 0; i < 3; i++) {
+        struct label ls[] = { { STR("__name__"), STR("m") }, { STR("i"), str_of("012" + i, 1) } };
+        const struct labels labels = { ls, 2 };
+        series_ref ref = 0;
+        for (int64_t t = 0; t < 100; t++)
+            assert_int_equal(append_sample(a, &ref, &labels, t * 1000, (double)t), APPEND_OK);
+    }
+    assert_true(append_commit(a, &err));
+}
+
+/* The request that a client with these external labels makes for {__name__="m",i!="1"}. */
+static void request(struct arena *a, struct read_ask *q, struct buf *out)
+{
+    struct matcher v[] = { { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("m") },
+                           { .op = MATCH_NE, .name = STR("i"), .value = STR("1") } };
+    const struct matchers ms = { v, 2 };
+    const struct remote_read_config c = { .filter_external_labels = true };
+    const struct select_hints hints = { .step_ms = 1000, .function = STR("rate") };
+    assert_true(read_ask_prepare(a, &c, external, &ms, q));
+    assert_int_equal(q->added_count, 1);
+    read_ask_write(out, q, 10000, 19000, &hints);
+}
+
+static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
+{
+    return chunk_decode(c->encoding, c->bytes, 10000, 19000, arg, err);
+}
+
+static void check(struct series_set *set, size_t series, size_t samples)
+{
+    struct series *s;
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    size_t n = 0;
+    while (series_set_next(set, &s, &err) && s) {
+        n++;
+        columns_reset(&c);
+        assert_true(series_read(s, 10000, 19000, &c, &err));
+        assert_int_equal(c.n, samples);
+        assert_true(c.v[0] == 10);
+        columns_reset(&c);
+        assert_true(
+            series_chunks(s, 10000, 19000, decode, &c, &err)); /* as who passes it on reads it */
+        assert_int_equal(c.n, samples);
+        assert_true(c.v[0] == 10);
+        assert_false(labels_has(s->labels, STR("replica")));
+    }
+    assert_int_equal(n, series);
+    columns_deinit(&c);
+}
+
+static void samples_that_one_end_serves_are_read_by_the_other(void **state)
+{
+    struct arena a;
+    struct buf asked = { 0 }, answer = { 0 };
+    struct read_ask q;
+    struct read_request r;
+    struct series_set *set;
+    struct err err = { 0 };
+    struct storage *st = memory_storage_new();
+    const struct read_source from = { .storage = st, .external = external };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    fill(st);
+    request(&a, &q, &asked);
+    assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
+    assert_true(r.streamed && r.n == 1 && r.queries[0].start == 10000);
+    assert_true(read_samples(&r, &from, 20, &answer, &err));
+    assert_true(read_answer_samples(&a, buf_view(&answer), &q, &set, &err));
+    check(set, 2, 10);
+    buf_reset(&answer);
+    assert_false(read_samples(&r, &from, 19, &answer, &err)); /* of all series together */
+    assert_int_equal(err.code, ERR_LIMIT);
+    read_request_deinit(&r);
+    buf_deinit(&asked);
+    buf_deinit(&answer);
+    arena_deinit(&a);
+    memory_storage_free(st);
+}
+
+static bool until_it_is_long(void *arg, size_t answer_bytes, struct err *err)
+{
+    *(int *)arg += 1;
+    return answer_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
+}
+
+static void whoever_asked_can_end_a_long_answer(void **state)
+{
+    struct arena a;
+    struct buf asked = { 0 }, answer = { 0 };
+    struct read_ask q;
+    struct read_request r;
+    struct err err = { 0 };
+    int looks = 0;
+    struct storage *st = memory_storage_new();
+    const struct read_source from = {
+        .storage = st, .external = external, .go_on = until_it_is_long, .arg = &looks
+    };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    fill(st);
+    request(&a, &q, &asked);
+    assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
+    assert_false(read_samples(&r, &from, 0, &answer, &err));
+    assert_int_equal(err.code, ERR_CANCELLED);
+    assert_int_equal(looks, 2); /* of two series */
+    read_request_deinit(&r);
+    buf_deinit(&asked);
+    buf_deinit(&answer);
+    arena_deinit(&a);
+    memory_storage_free(st);
+}
+
+static bool add_frame(void *arg, const struct encoded_chunk *c, struct err *err)
+{
+    struct buf message = { 0 };
+    (void)err;
+    size_t series = pb_begin(&message, 1), label = pb_begin(&message, 1);
+    pb_write_str(&message, 1, STR("__name__"));
+    pb_write_str(&message, 2, STR("m"));
+    pb_end(&message, label);
+    size_t chunk = pb_begin(&message, 2);
+    pb_write_i64(&message, 1, c->mint);
+    pb_write_i64(&message, 2, c->maxt);
+    pb_write_u64(&message, 3, c->encoding);
+    pb_write_str(&message, 4, c->bytes);
+    pb_end(&message, chunk);
+    pb_end(&message, series);
+    uvarint_write(arg, message.n);
+    buf_be32(arg, crc32c(0, message.p, message.n));
+    buf_str(arg, buf_view(&message));
+    buf_deinit(&message);
+    return true;
+}
+
+static void frames_of_a_series_are_one_and_damaged_ones_are_refused(void **state)
+{
+    struct arena a;
+    struct buf body = { 0 };
+    struct raw_samples samples = { 0 };
+    struct read_ask q = { 0 };
+    struct series_set *set;
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int64_t t = 0; t < 20; t++)
+        raw_samples_push(&samples, &(struct raw_sample){ .t = t * 1000, .v = f64_bits((double)t) });
+    assert_true(raw_encode(&samples, (struct raw_limits){ .samples = 6 }, add_frame, &body, &err));
+    assert_true(read_answer_frames(&a, buf_view(&body), &q, 1000, &set, &err));
+    check(set, 1, 10);
+    assert_false(read_answer_frames(&a, buf_view(&body), &q, 10, &set, &err));
+    assert_int_equal(err.code, ERR_LIMIT);
+    body.p[body.n - 1] ^= 1;
+    assert_false(read_answer_frames(&a, buf_view(&body), &q, 1000, &set, &err));
+    raw_samples_deinit(&samples);
+    buf_deinit(&body);
+    arena_deinit(&a);
+}
+
+/* An answer of one series: floats at two times, and a histogram at 30. */
+static bool answer_with(struct arena *a, int64_t first, int64_t second,
+                        const struct int_histogram *h, struct series_set **set)
+{
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    size_t result = pb_begin(&b, 1), series = pb_begin(&b, 1), at;
+    for (int i = 0; i < 2; i++) {
+        at = pb_begin(&b, 2);
+        pb_write_i64(&b, 2, i ? second : first);
+        pb_end(&b, at);
+    }
+    at = pb_begin(&b, 4);
+    histogram_message_write(&b, 30, h, NULL);
+    pb_end(&b, at);
+    pb_end(&b, series);
+    pb_end(&b, result);
+    struct str body = arena_str(a, buf_view(&b));
+    buf_deinit(&b);
+    return read_answer_samples(a, body, &(struct read_ask){ 0 }, set, &err);
+}
+
+static void samples_follow_those_of_another_source_whatever_their_times(void **state)
+{
+    struct arena a;
+    struct series_set *set;
+    struct series *s;
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(answer_with(&a, 10, 20, &(struct int_histogram){ .schema = 30 }, &set) &&
+                series_set_next(set, &s, &err));
+    assert_true(series_read(s, 0, 100, &c, &err) && series_read(s, 0, 100, &c, &err));
+    assert_true(c.n == 4 && c.hn == 2 && c.h[0]->schema == HISTOGRAM_SCHEMA_MAX);
+    columns_deinit(&c);
+    arena_deinit(&a);
+}
+
+static void bad_samples_fail_the_selection_and_not_who_reads_them(void **state)
+{
+    struct arena a;
+    struct series_set *set;
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_false(answer_with(&a, 20, 10, &(struct int_histogram){ 0 }, &set));
+    assert_false(answer_with(&a, 10, 20, &(struct int_histogram){ .count = 1 }, &set));
+    assert_false(read_answer_samples(&a, STR_EMPTY, &(struct read_ask){ 0 }, &set, &err));
+    arena_deinit(&a);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(samples_that_one_end_serves_are_read_by_the_other),
+        cmocka_unit_test(whoever_asked_can_end_a_long_answer),
+        cmocka_unit_test(frames_of_a_series_are_one_and_damaged_ones_are_refused),
+        cmocka_unit_test(samples_follow_those_of_another_source_whatever_their_times),
+        cmocka_unit_test(bad_samples_fail_the_selection_and_not_who_reads_them),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

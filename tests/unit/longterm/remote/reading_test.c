@@ -1,0 +1,177 @@
+/* Both ends of remote read, message by message. */
+#include "lib/scenario.h"
+
+#include "base/wire/crc.h"
+#include "base/wire/varint.h"
+#include "lib/pb_text.h"
+#include "lib/spy_store.h"
+#include "longterm/remote/read.h"
+#include "longterm/remote/read/client_int.h"
+#include "tsdb/block/chunkenc/chunk.h"
+
+static struct {
+    struct storage *store;
+    struct str served; /* the last answer */
+    bool streamed;
+} w;
+
+/* ---- serving ---- */
+
+static bool stream(struct read_request *q, const struct read_source *from, struct buf *out,
+                   struct err *err)
+{
+    struct read_stream *s = read_stream_new(q, from, (size_t)scenario_number("frame", 1000));
+    bool ok = true;
+    size_t pieces = 0;
+    for (bool done = false; ok && !done; pieces++)
+        ok = read_stream_next(s, out, &done, err);
+    read_stream_free(s);
+    if (pieces > 1)
+        scenario_say("in %zu pieces", pieces);
+    return ok;
+}
+
+/* serve [--external=] [--limit=] [--frame=] [--quiet] */
+static void serve(void)
+{
+    const struct read_source from = { .storage = w.store,
+                                      .external = scenario_labels(scenario_option("external")) };
+    struct read_request q;
+    struct buf out = { 0 };
+    struct err err = { 0 };
+    bool ok = read_request_parse(scenario_arena(), pb_of_text(scenario_more()), &q, &err);
+    w.streamed = q.streamed;
+    if (ok && q.streamed) {
+        ok = stream(&q, &from, &out, &err);
+    } else if (ok) {
+        ok = read_samples(&q, &from, (uint64_t)scenario_number("limit", 0), &out, &err);
+        read_request_deinit(&q);
+    }
+    struct str body = w.served = arena_str_take(scenario_arena(), &out);
+    if (!ok)
+        scenario_say_err(&err);
+    else if (!w.streamed && !scenario_has("quiet"))
+        scenario_say("%s", pb_as_text(body));
+    for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n);
+         body = str_from(body, 4 + n))
+        scenario_say("frame %s", pb_as_text(str_sub(body, 4, n)));
+}
+
+/* ---- asking ---- */
+
+/* ask MATCHERS [--external=] [--unfiltered] [--required=] [--hints] */
+static void ask(void)
+{
+    const struct str grouping[] = { STR("a"), STR("b") };
+    const struct select_hints hints = { .step_ms = 11,
+                                        .range_ms = 12,
+                                        .function = STR("sum"),
+                                        .grouping = grouping,
+                                        .grouping_count = 2,
+                                        .by = true,
+                                        .mint = 13,
+                                        .maxt = 14 };
+    const struct labels required = scenario_labels(scenario_option("required"));
+    struct str_pair pair = { required.n ? required.v->name : STR_EMPTY,
+                             required.n ? required.v->value : STR_EMPTY };
+    const struct remote_read_config c = { .filter_external_labels = !scenario_has("unfiltered"),
+                                          .required_matchers = { .v = &pair, .n = required.n } };
+    struct matchers ms;
+    struct read_ask q;
+    struct buf out = { 0 };
+    struct err err = { 0 };
+    assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(1), &ms, NULL, &err));
+    if (read_ask_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")), &ms,
+                         &q)) {
+        read_ask_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
+        scenario_say("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
+        for (size_t i = 0; i < q.added_count; i++)
+            scenario_say("added %.*s", STR_ARG(q.added[i]));
+    } else {
+        scenario_say("not asked");
+    }
+    matchers_deinit(&ms);
+}
+
+static bool say_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
+{
+    struct columns samples = { 0 };
+    (void)arg;
+    bool ok = chunk_decode(c->encoding, c->bytes, INT64_MIN, INT64_MAX, &samples, err);
+    scenario_say("  chunk %lld..%lld: %zu floats, %zu histograms", (long long)c->mint,
+                 (long long)c->maxt, samples.n, samples.hn);
+    columns_deinit(&samples);
+    return ok;
+}
+
+static void say_series(struct series *s)
+{
+    const int64_t mint = scenario_number("from", INT64_MIN),
+                  maxt = scenario_number("to", INT64_MAX);
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    if (scenario_has("behind")) /* a sample of another source */
+        columns_push(&c, 9999, 0);
+    bool ok = series_read(s, mint, maxt, &c, &err);
+    spy_store_say_columns(s->labels, &c);
+    if (!ok || (scenario_has("chunks") && !series_chunks(s, mint, maxt, say_chunk, NULL, &err)))
+        scenario_say_err(&err);
+    columns_deinit(&c);
+}
+
+/* Each further line is one. */
+static struct str frames(void)
+{
+    struct buf out = { 0 };
+    for (struct str rest = str_trim(scenario_more()), line; str_split(&rest, '\n', &line);) {
+        struct str message = pb_of_text(line);
+        uvarint_write(&out, message.n);
+        buf_be32(&out, crc32c(0, message.p, message.n));
+        buf_str(&out, message);
+    }
+    return arena_str_take(scenario_arena(), &out);
+}
+
+/* read [--frames] [--raw] [--twice] [--added=NAME] [--from=] [--to=] [--chunks] [--behind] [--most=]: the further lines, else what was served */
+static void read_answer(void)
+{
+    struct str added = scenario_option("added");
+    const struct read_ask q = { .added = &added, .added_count = added.n > 0 };
+    const bool given = scenario_more().n, framed = given ? scenario_has("frames") : w.streamed;
+    struct str body = !given                           ? w.served
+                      : framed && !scenario_has("raw") ? frames()
+                                                       : pb_of_text(scenario_more());
+    struct series_set *set;
+    struct series *s;
+    struct err err = { 0 };
+    size_t n = 0;
+    if (scenario_has("twice"))
+        body = arena_concat(scenario_arena(), (struct str[]){ body, body }, 2);
+    if (framed ? !read_answer_frames(scenario_arena(), body, &q,
+                                     (uint64_t)scenario_number("most", 1000), &set, &err)
+               : !read_answer_samples(scenario_arena(), body, &q, &set, &err)) {
+        scenario_say_err(&err);
+        return;
+    }
+    for (; series_set_next(set, &s, &err) && s; n++)
+        if (!scenario_has("quiet"))
+            say_series(s);
+    if (n == 0 || scenario_has("quiet"))
+        scenario_say("%zu series", n);
+}
+
+static void begin(void)
+{
+    w.store = spy_store_begin();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "serve", serve },         { "ask", ask },
+        { "read", read_answer },    { "series", spy_store_series },
+        { "store", spy_store_set }, { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/remote/read.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, spy_store_end, verbs }, paths);
+}

@@ -1,0 +1,125 @@
+/* A batch as receivers fill it: what counts towards the bound of a request, and what its answer says. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "longterm/remote/receive/batch_int.h"
+#include "model/storage/memory.h"
+
+static struct {
+    struct receiver_options o;
+    struct in_batch in;
+    struct write_answer answer;
+    struct arena arena;
+} w;
+static const struct labels up = { &(const struct label){ STR_INIT("__name__"), STR_INIT("up") },
+                                  1 };
+
+static int set_up(void **state)
+{
+    (void)state;
+    w.o.storage = memory_storage_new();
+    arena_init(&w.arena, ARENA_NO_LIMIT);
+    return !in_batch_begin(&w.in, &w.o, 0, true, &w.arena, &w.answer);
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    memory_storage_free(w.o.storage);
+    arena_deinit(&w.arena);
+    return 0;
+}
+
+static size_t spent(void)
+{
+    const size_t n = REMOTE_EXPANDED_BYTES_MAX - w.in.room;
+    w.in.room = REMOTE_EXPANDED_BYTES_MAX;
+    return n;
+}
+
+static void each_thing_counts_for_its_texts_and_its_cost(void **state)
+{
+    struct histogram_message m = { .h = { .positive.deltas_count = 3, .negative.deltas_count = 1 },
+                                   .fh = { .positive.buckets_count = 5,
+                                           .negative.buckets_count = 2 } };
+    (void)state;
+    assert_true(in_batch_spend_labels(&w.in, up) && spent() == 10 + COST_LABEL);
+    assert_true(in_batch_spend_exemplar(&w.in, up) && spent() == 10 + COST_LABEL + 2 * COST_ITEM);
+    assert_true(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 1, 1) == APPEND_OK &&
+                spent() == COST_ITEM);
+    m.t = INT64_MAX; /* so that the store does not look for the buckets */
+    assert_int_equal(in_batch_histogram(&w.in, &(series_ref){ 0 }, &up, &m), APPEND_OUT_OF_BOUNDS);
+    assert_int_equal(spent(), COST_HISTOGRAM + 4 * COST_BUCKET);
+    m.is_float = true;
+    assert_int_equal(in_batch_histogram(&w.in, &(series_ref){ 0 }, &up, &m), APPEND_OUT_OF_BOUNDS);
+    assert_int_equal(spent(), COST_HISTOGRAM + 7 * COST_BUCKET);
+    assert_true(in_batch_problem(&w.in, 400, "bad") && spent() == COST_PROBLEM);
+    assert_true(!in_batch_problem(&w.in, 500, "worse") && spent() == 0);
+    assert_false(in_batch_problem(&w.in, 400, "bad again"));
+    in_batch_end(&w.in, &w.arena, &w.answer);
+    assert_true(w.answer.status == 500 && w.answer.written[WRITE_SAMPLES] == 0);
+    assert_string_equal(w.answer.text.p, "bad\nworse\nbad again");
+}
+
+static void a_request_that_is_too_large_is_told_only_that_and_keeps_nothing(void **state)
+{
+    int64_t oldest;
+    (void)state;
+    assert_true(in_batch_problem(&w.in, 400, "bad"));
+    assert_int_equal(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 1, 1), APPEND_OK);
+    w.in.room = 2 * COST_ITEM - 1;
+    assert_false(in_batch_spend_exemplar(&w.in, up));
+    assert_false(in_batch_spend(&w.in, 1));
+    assert_false(in_batch_problem(&w.in, 400, "bad again"));
+    assert_int_equal(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 2, 1),
+                     APPEND_OUT_OF_BOUNDS);
+    in_batch_end(&w.in, &w.arena, &w.answer);
+    assert_true(w.answer.status == 400 && !storage_start_time(w.o.storage, &oldest));
+    assert_string_equal(
+        w.answer.text.p,
+        "request too large: its series, labels and samples expand to more than 256 MiB");
+}
+
+static void labels_of_a_series_may_be_a_mebibyte(void **state)
+{
+    static const char text[REMOTE_LABEL_BYTES_MAX];
+    struct label l = { STR("a"), { text, sizeof text - 1 } };
+    (void)state;
+    w.in.partial = false;
+    w.in.skips_giants = true;
+    assert_true(in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }));
+    l.value.n++;
+    assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && w.in.partial);
+    w.in.partial = false; /* as after another problem, which stays one */
+    assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && !w.in.partial);
+    in_batch_end(&w.in, &w.arena, &w.answer);
+    assert_true(str_starts(
+        w.answer.text, STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
+}
+
+static void an_answer_that_is_full_says_so_once(void **state)
+{
+    (void)state;
+    assert_true(in_batch_problem(&w.in, 400, "%16384s", "x"));
+    assert_true(in_batch_problem(&w.in, 400, "more"));
+    assert_int_equal(in_batch_show(&w.in, up).n, 0);
+    in_batch_end(&w.in, &w.arena, &w.answer);
+    assert_true(str_ends(w.answer.text, STR(" x\n...")));
+}
+
+#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(each_thing_counts_for_its_texts_and_its_cost),
+        CLAIM(a_request_that_is_too_large_is_told_only_that_and_keeps_nothing),
+        CLAIM(labels_of_a_series_may_be_a_mebibyte),
+        CLAIM(an_answer_that_is_full_says_so_once),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,208 @@
+/* What is received, by remote write or as OTLP, as what the store is given. It is 1000 s after 1970. */
+#include "lib/scenario.h"
+
+#include "base/mem.h"
+#include "lib/pb_text.h"
+#include "lib/spy_store.h"
+#include "longterm/remote/receive.h"
+#include "longterm/remote/receive/otlp_int.h"
+
+static struct {
+    struct storage *store;
+    struct metric_registry *registry;
+    struct receiver *receiver;
+    struct str elected;
+    int64_t syncs; /* that go well; negative: all */
+    wall_ms now;
+} w;
+
+static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
+                  struct write_verdict *v)
+{
+    (void)arg;
+    assert_int_equal(now, w.now);
+    scenario_say("may %.*s of %.*s?", STR_ARG(replica), STR_ARG(cluster));
+    v->status = w.elected.n ? 202 : 503;
+    return str_eq(replica, w.elected) || err_set(&v->text, ERR_INVALID, "not elected");
+}
+
+static bool is_on_disk(void *arg, struct err *err)
+{
+    (void)arg;
+    return w.syncs-- != 0 || err_set(err, ERR_IO, "the disk is full");
+}
+
+static void free_receiver(void)
+{
+    if (w.registry)
+        metric_registry_free(w.registry);
+    receiver_free(w.receiver);
+}
+
+/* receiver [--type-and-unit] [--start-zeros] [--pairs] [--keep=]: a new one */
+static void receiver(void)
+{
+    static const struct str replicas[] = { STR_INIT("__replica__"), STR_INIT("replica") };
+    free_receiver();
+    w.registry = metric_registry_new();
+    w.receiver = receiver_new(
+        &(struct receiver_options){ .storage = w.store,
+                                    .registry = w.registry,
+                                    .seed = 7,
+                                    .type_and_unit = scenario_has("type-and-unit"),
+                                    .start_zeros = scenario_has("start-zeros"),
+                                    .is_on_disk = is_on_disk,
+                                    .elect = scenario_has("pairs") ? elect : NULL,
+                                    .refused_keep_ms = scenario_span("keep", 0),
+                                    .cluster_label = STR("cluster"),
+                                    .replica_labels = { replicas, ARRAY_LEN(replicas) } });
+}
+
+/* elected [REPLICA]: of every cluster */
+static void elected(void)
+{
+    w.elected = scenario_word(1);
+}
+
+/* disk --fails-after=N */
+static void disk(void)
+{
+    w.syncs = scenario_number("fails-after", -1);
+}
+
+static void wait_for(void)
+{
+    w.now += scenario_ms(scenario_word(1));
+}
+
+static void counters(void)
+{
+    scenario_say_metrics(w.registry, STR_EMPTY);
+}
+
+static void say_answer(const struct write_answer *a)
+{
+    scenario_say("%d: %llu samples, %llu histograms, %llu exemplars", a->status,
+                 (unsigned long long)a->written[WRITE_SAMPLES],
+                 (unsigned long long)a->written[WRITE_HISTOGRAMS],
+                 (unsigned long long)a->written[WRITE_EXEMPLARS]);
+    if (a->text.n > 1000)
+        scenario_say("%zu bytes, the last: %s", a->text.n, str_from(a->text, a->text.n - 20).p);
+    else if (a->text.n)
+        scenario_say("%s", a->text.p);
+}
+
+/* The further lines, on the heap, so that reading beyond its end is noticed. */
+static struct str message(void)
+{
+    struct str bytes = pb_of_text(scenario_more());
+    return str_of(mem_dup(bytes.p, bytes.n), bytes.n);
+}
+
+/* v1, v2 */
+static void write_request(void)
+{
+    struct write_answer answer;
+    struct str m = message();
+    receiver_write(w.receiver, str_eq(scenario_word(0), STR("v1")) ? WRITE_V1 : WRITE_V2,
+                   scenario_arena(), m, w.now, &answer);
+    say_answer(&answer);
+    mem_free((void *)(uintptr_t)m.p);
+}
+
+/* otlp, with the options of the configuration, shortened */
+static void otlp(void)
+{
+    const struct str listed = scenario_option("list");
+    const struct otlp_config config = {
+        .translation = scenario_has("as-is") ? OTLP_NO_TRANSLATION : OTLP_UNDERSCORE_WITH_SUFFIXES,
+        .promote_all_resource_attributes = scenario_has("promote-all"),
+        .keep_identifying_resource_attributes = scenario_has("keep-identifying"),
+        .convert_histograms_to_nhcb = scenario_has("nhcb"),
+        .promote_scope_metadata = scenario_has("scope"),
+        .promote_resource_attributes = { &listed, listed.n > 0 },
+        .ignore_resource_attributes = { &listed, listed.n > 0 }
+    };
+    const struct otlp_settings s = { &config, scenario_span("lookback", 0), scenario_has("delta"),
+                                     scenario_has("type-and-unit") };
+    struct write_answer answer;
+    receiver_write_otlp(w.receiver, &s, scenario_arena(), pb_of_text(scenario_more()), w.now,
+                        &answer);
+    say_answer(&answer);
+}
+
+/* json: OTLP's, as the message that it stands for */
+static void json(void)
+{
+    struct buf message = { 0 };
+    struct err err = { 0 };
+    if (otlp_from_json(scenario_arena(), scenario_more(), &message, &err))
+        scenario_say("%s", pb_as_text(buf_view(&message)));
+    else
+        scenario_say_err(&err);
+    buf_deinit(&message);
+}
+
+/* metric NAME [UNIT] [--counter] [--gauge]: its name by each strategy that changes names, and its unit */
+static void metric_name(void)
+{
+    const enum otlp_kind kind = scenario_has("counter") ? OTLP_COUNTER
+                                : scenario_has("gauge") ? OTLP_GAUGE
+                                                        : OTLP_SUM;
+    struct buf b = { 0 };
+    for (enum otlp_translation how = OTLP_UNDERSCORE_WITH_SUFFIXES; how < OTLP_NO_TRANSLATION;
+         how++) {
+        struct err err = { 0 };
+        if (!otlp_metric_name(&b, how, scenario_word(1), scenario_word(2), kind, &err))
+            buf_printf(&b, "(%s)", err.text);
+        buf_c(&b, "  ");
+    }
+    buf_byte(&b, '[');
+    otlp_unit_name(&b, scenario_word(2));
+    scenario_say("%s]", arena_str_take(scenario_arena(), &b).p);
+}
+
+/* label NAME: without both settings about underscores, and with them */
+static void label_name(void)
+{
+    struct buf b = { 0 };
+    for (int preserves = 0; preserves < 2; preserves++) {
+        const struct otlp_config c = { .label_name_preserve_multiple_underscores = preserves,
+                                       .label_name_underscore_sanitization = preserves };
+        struct err err = { 0 };
+        buf_c(&b, preserves ? "  " : "");
+        if (!otlp_label_name(&b, &c, scenario_word(1), &err))
+            buf_printf(&b, "(%s)", err.text);
+    }
+    scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
+}
+
+static void begin(void)
+{
+    memset(&w, 0, sizeof w);
+    w.store = spy_store_begin();
+    w.syncs = -1;
+    w.now = 1000000;
+}
+
+static void end(void)
+{
+    free_receiver();
+    spy_store_end();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "receiver", receiver },   { "elected", elected },
+        { "disk", disk },           { "wait", wait_for },
+        { "counters", counters },   { "v1", write_request },
+        { "v2", write_request },    { "otlp", otlp },
+        { "json", json },           { "metric", metric_name },
+        { "label", label_name },    { "series", spy_store_series },
+        { "store", spy_store_set }, { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/remote/write.scn",
+                                         "tests/unit/longterm/remote/otlp.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}

@@ -1,0 +1,290 @@
+/* remote/send: series as a far end is told them, and what they mean. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/mem.h"
+#include "longterm/remote/send/batch_int.h"
+#include "longterm/remote/send/metadata_int.h"
+#include "longterm/remote/send/series_int.h"
+
+static struct tail_series series_of(uint64_t ref, struct label *v, size_t n)
+{
+    return (struct tail_series){ ref, { v, n } };
+}
+
+static struct str value_of(const struct symtab *texts, const struct out_series *s,
+                           struct str wanted)
+{
+    for (size_t i = 0; i < s->labels_count; i++) {
+        struct str name, value;
+        out_label_split(symtab_str(texts, s->labels[i]), &name, &value);
+        if (str_eq(name, wanted))
+            return value;
+    }
+    return STR_EMPTY;
+}
+
+static void external_labels_stand_back_and_relabeling_decides(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    struct err err = { 0 };
+    bool dropped;
+    struct str source = STR("job");
+    struct relabel_rule rule = { .source_labels = &source,
+                                 .source_labels_count = 1,
+                                 .regex_text = STR("no"),
+                                 .has_regex = true,
+                                 .action_text = STR("drop"),
+                                 .has_action = true };
+    struct label external[] = { { STR("region"), STR("eu") }, { STR("replica"), STR("r1") } };
+    struct label kept[] = { { STR("__name__"), STR("up") },
+                            { STR("job"), STR("yes") },
+                            { STR("region"), STR("own") } };
+    struct label gone[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("no") } };
+    (void)state;
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
+    series_table_init(&t, texts);
+    t.external = (struct labels){ external, 2 };
+    t.rules = &rule;
+    t.rules_count = 1;
+    const struct tail_series a = series_of(1, kept, 3), b = series_of(2, gone, 2);
+    series_table_put(&t, &a, 7);
+    series_table_put(&t, &b, 7);
+
+    const struct out_series *s = series_table_get(&t, 1, &dropped);
+    assert_non_null(s);
+    assert_int_equal(s->labels_count, 4);
+    assert_true(str_eq(value_of(texts, s, STR("region")), STR("own")));
+    assert_true(str_eq(value_of(texts, s, STR("replica")), STR("r1")));
+    assert_null(series_table_get(&t, 2, &dropped));
+    assert_true(dropped);
+    assert_null(series_table_get(&t, 3, &dropped));
+    assert_false(dropped);
+
+    series_table_collect(&t, 8); /* neither was told again */
+    assert_null(series_table_get(&t, 2, &dropped));
+    assert_false(dropped);
+    series_table_deinit(&t);
+    assert_int_equal(symtab_count(texts), 0);
+    relabel_rule_deinit(&rule);
+    symtab_free(texts);
+}
+
+static void a_series_that_waits_outlives_the_cut(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    bool dropped;
+    struct label ls[] = { { STR("__name__"), STR("up") } };
+    const struct tail_series told = series_of(1, ls, 1);
+    (void)state;
+    series_table_init(&t, texts);
+    series_table_put(&t, &told, 1);
+    struct out_batch *b = out_batch_new();
+    out_batch_float(b, series_table_get(&t, 1, &dropped), 0, 0);
+    out_batch_hold(b, 2);
+    series_table_collect(&t, 2);
+    assert_non_null(series_table_get(&t, 1, &dropped));
+    out_batch_free(b);
+    series_table_collect(&t, 3);
+    assert_null(series_table_get(&t, 1, &dropped));
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void a_series_is_described_by_its_family(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    struct family_table families;
+    bool dropped;
+    struct label ls[] = { { STR("__name__"), STR("requests_total") } };
+    const struct tail_series told = series_of(1, ls, 1);
+    (void)state;
+    series_table_init(&t, texts);
+    family_table_init(&families, texts);
+    series_table_put(&t, &told, 1);
+    struct out_series *s = series_table_get(&t, 1, &dropped);
+    family_table_end(&families);
+    family_table_describe(&families, s);
+    assert_true(families.missed);
+    family_table_add(&families, STR("requests"), SERIES_COUNTER, STR("How many."), STR_EMPTY);
+    family_table_end(&families);
+    family_table_describe(&families, s);
+    assert_int_equal(out_metadata_of(texts, s->metadata).type, SERIES_COUNTER);
+    assert_true(str_eq(out_metadata_of(texts, s->metadata).help, STR("How many.")));
+    family_table_deinit(&families);
+    series_table_deinit(&t);
+    assert_int_equal(symtab_count(texts), 0);
+    symtab_free(texts);
+}
+
+static void a_run_of_floats_ends_at_what_needs_a_closer_look(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    struct tail_sample v[100];
+    struct buf exemplar = { 0 };
+    struct label ls[] = { { STR("__name__"), STR("up") } };
+    struct out_batch *b = out_batch_new();
+    bool dropped;
+    (void)state;
+    b->number = 1;
+    series_table_init(&t, texts);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        const struct tail_series told = series_of(i == 70 ? 1000 : i, ls, 1);
+        series_table_put(&t, &told, 1);
+        v[i] = (struct tail_sample){ .ref = i, .t = i == 90 };
+    }
+    buf_c(&exemplar, "late");
+    series_table_set_late(&t, series_table_get(&t, 80, &dropped), &exemplar);
+    assert_int_equal(out_batch_floats(b, &t, v, 100, 0), 70);
+    assert_int_equal(out_batch_floats(b, &t, v + 71, 29, 0), 9);
+    assert_int_equal(out_batch_floats(b, &t, v + 81, 19, 0), 9);
+    assert_false(b->repeats);
+    assert_int_equal(out_batch_floats(b, &t, v, 50, 0), 50);
+    assert_true(b->repeats);
+    assert_int_equal(b->samples, 138);
+    out_batch_free(b);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static struct out_series *tell(struct series_table *t, uint64_t ref, const char *name,
+                               uint32_t segment)
+{
+    struct label l = { STR("n"), str_c(name) };
+    const struct tail_series told = series_of(ref, &l, l.value.n > 0);
+    bool dropped;
+    series_table_put(t, &told, segment);
+    struct out_series *s = series_table_get(t, ref, &dropped);
+    assert_int_equal(dropped, s == NULL);
+    return s;
+}
+
+static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut(
+    void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    bool dropped;
+    (void)state;
+    series_table_init(&t, texts);
+    struct out_series *last_ref = tell(&t, UINT64_MAX, "z", 2), *first = tell(&t, 0, "a", 1);
+    assert_ptr_equal(tell(&t, 0, "a", 1), first);
+    assert_int_equal(first->hash, labels_fingerprint(
+                                      (struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
+    assert_int_equal(out_series_name(texts, first).n, 0);
+    for (int i = 0; i < 3 * SERIES_PAGE; i++)
+        tell(&t, 0, i % 2 ? "a" : "b", 1);
+    series_table_collect(&t, 1);
+    assert_int_equal(symtab_count(texts), 3);
+    series_table_collect(&t, 2);
+    assert_int_equal(symtab_count(texts), 1);
+    assert_int_equal(t.pages.count, 1);
+    assert_null(series_table_get(&t, 0, &dropped));
+    assert_ptr_equal(series_table_get(&t, UINT64_MAX, &dropped), last_ref);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    bool dropped;
+    (void)state;
+    series_table_init(&t, texts);
+    assert_null(tell(&t, 1, "", 6)); /* no label is left */
+    assert_null(tell(&t, 1, "", 7));
+    series_table_describe(&t, &(struct tail_metadata){ 1, { .type = SERIES_GAUGE } });
+    series_table_collect(&t, 7);
+    assert_true(!series_table_get(&t, 1, &dropped) && dropped);
+    series_table_collect(&t, 8);
+    assert_true(!series_table_get(&t, 1, &dropped) && !dropped);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void any_of_type_unit_and_help_is_metadata(void **state)
+{
+    static const struct series_metadata rows[] = {
+        { SERIES_GAUGE, STR_INIT(""), STR_INIT("") },
+        { SERIES_UNKNOWN, STR_INIT("u"), STR_INIT("") },
+        { SERIES_UNKNOWN, STR_INIT(""), STR_INIT("h") },
+        { SERIES_UNKNOWN, STR_INIT(""), STR_INIT("") },
+    };
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    (void)state;
+    series_table_init(&t, texts);
+    const struct out_series *s = tell(&t, 1, "a", 1);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        series_table_describe(&t, &(struct tail_metadata){ 1, rows[i] });
+        const struct series_metadata m = out_metadata_of(texts, s->metadata);
+        assert_true(m.type == rows[i].type && str_eq(m.unit, rows[i].unit) &&
+                    str_eq(m.help, rows[i].help));
+        assert_int_equal(symtab_count(texts), i < 3 ? 2 : 1);
+    }
+    assert_int_equal(s->metadata, 0);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void generations_of_families_go_round_and_are_never_taken_for_the_log(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct family_table families;
+    (void)state;
+    family_table_init(&families, texts);
+    families.generation = OUT_TOLD - 2;
+    for (int i = 0; i < 2; i++) {
+        family_table_add(&families, i ? STR("a") : STR("b"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
+        family_table_end(&families);
+        assert_int_equal(families.generation, i ? 1 : OUT_TOLD - 1);
+    }
+    family_table_add(&families, STR("half told"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
+    family_table_deinit(&families);
+    assert_int_equal(symtab_count(texts), 0);
+    symtab_free(texts);
+}
+
+static void a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory(void **state)
+{
+    static const char large[2 << 20];
+    struct out_series *s = mem_alloc(sizeof *s);
+    struct out_batch *b = out_batch_new();
+    (void)state;
+    for (size_t n = 9; n; n = n < sizeof large ? sizeof large : 0) {
+        assert_true(b->highest == INT64_MIN && b->lowest == INT64_MAX);
+        out_batch_histogram(b, s, 1, &(struct int_histogram){ 0 }, NULL);
+        out_batch_exemplar(b, s, str_of(large, n));
+        out_batch_reset(b);
+        assert_true(b->n == 0 && b->samples == 0 && b->histograms == 0 && b->bytes.n == 0 &&
+                    !b->repeats);
+        assert_int_equal(b->bytes.capacity > 0, n < sizeof large);
+    }
+    out_batch_free(b);
+    mem_free(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(external_labels_stand_back_and_relabeling_decides),
+        cmocka_unit_test(a_series_that_waits_outlives_the_cut),
+        cmocka_unit_test(a_series_is_described_by_its_family),
+        cmocka_unit_test(a_run_of_floats_ends_at_what_needs_a_closer_look),
+        cmocka_unit_test(
+            a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
+        cmocka_unit_test(that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it),
+        cmocka_unit_test(any_of_type_unit_and_help_is_metadata),
+        cmocka_unit_test(generations_of_families_go_round_and_are_never_taken_for_the_log),
+        cmocka_unit_test(a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,270 @@
+/* Each block goes into the bucket once, oldest first, whatever happens to it here in the meantime. */
+#include "longterm/shipper/shipper.h"
+
+#include "lib/memfs.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define ONE "01HX0000000000000000000001"
+#define TWO "01HX0000000000000000000002"
+#define BIG "01HX0000000000000000000003"
+#define NOW INT64_C(1740787200000)
+
+/* A bucket that fails uploads below a name, or has the block vanish here when its first file comes. */
+struct fixture {
+    struct memfs *disk;
+    struct bucket base, *under;
+    struct str refuse, vanish;
+    struct shipper_options o;
+    struct shipper *s;
+};
+
+static struct fixture *fixture_of(struct bucket *b)
+{
+    return container_of(b, struct fixture, base);
+}
+static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+                struct err *err)
+{
+    return bucket_get(fixture_of(b)->under, name, at, n, out, err);
+}
+static bool stat_of(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
+{
+    return bucket_stat(fixture_of(b)->under, name, o, err);
+}
+static bool put(struct bucket *b, struct str name, struct str bytes, struct err *err)
+{
+    return bucket_put(fixture_of(b)->under, name, bytes, err);
+}
+static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+                     struct err *err)
+{
+    struct fixture *f = fixture_of(b);
+    if (f->vanish.n && !fs_remove_tree(memfs_fs(f->disk), f->vanish, err))
+        return false;
+    if (f->refuse.n && str_starts(name, f->refuse))
+        return err_set(err, ERR_UNAVAILABLE, "refused");
+    return bucket_put_file(f->under, name, fs, path, err);
+}
+static bool take(struct bucket *b, struct str name, struct err *err)
+{
+    return bucket_remove(fixture_of(b)->under, name, err);
+}
+static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err)
+{
+    return bucket_list(fixture_of(b)->under, folder, recursive, visit, arg, err);
+}
+static const struct bucket_ops ops = {
+    .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
+};
+
+static void give(struct fixture *f, const char *name, int from_h, int to_h, int level,
+                 const char *sources)
+{
+    struct buf meta = { 0 }, path = { 0 };
+    buf_printf(&meta,
+               "{\"ulid\": \"%s\", \"minTime\": %d, \"maxTime\": %d, \"version\": 1, \"stats\": "
+               "{\"numSamples\": %d},"
+               " \"compaction\": {\"level\": %d, \"sources\": [%s]}}",
+               name, from_h * 3600000, to_h * 3600000, level ? 5 : 0, level ? level : 1, sources);
+    buf_printf(&path, "tsdb/%s/meta.json", name);
+    memfs_put(f->disk, buf_view(&path), buf_view(&meta));
+    buf_reset(&path);
+    buf_printf(&path, "tsdb/%s/index", name);
+    memfs_put(f->disk, buf_view(&path), STR("the index"));
+    buf_reset(&path);
+    buf_printf(&path, "tsdb/%s/chunks/000001", name);
+    memfs_put(f->disk, buf_view(&path), STR("chunks"));
+    buf_deinit(&meta);
+    buf_deinit(&path);
+}
+
+static void begin(struct fixture *f)
+{
+    *f = (struct fixture){
+        .disk = memfs_new(), .base = { .ops = &ops }, .refuse = STR_EMPTY, .vanish = STR_EMPTY
+    };
+    f->under = bucket_in_folder(memfs_fs(f->disk), STR("bucket"));
+    f->o = (struct shipper_options){ .fs = memfs_fs(f->disk),
+                                     .dir = STR("tsdb"),
+                                     .file_name = STR_EMPTY,
+                                     .bucket = &f->base,
+                                     .source = STR("sidecar"),
+                                     .staged = true };
+    give(f, ONE, 2, 4, 1, "\"" ONE "\"");
+    give(f, TWO, 0, 2, 1, "\"" TWO "\""); /* the older one */
+}
+
+static void end(struct fixture *f)
+{
+    shipper_free(f->s);
+    bucket_free(f->under);
+    memfs_free(f->disk);
+}
+
+/* Rounds until there is nothing left to do; how many uploaded something. */
+static int ship(struct fixture *f, struct err *err)
+{
+    static struct label labels[] = { { STR_INIT("cluster"), STR_INIT("c") } };
+    int uploads = 0;
+    if (!f->s)
+        f->s = shipper_new(&f->o);
+    for (bool more = true; more; uploads += more)
+        if (!shipper_round(f->s, (struct labels){ labels, 1 }, NOW, &more, err))
+            return -1;
+    return uploads;
+}
+
+static bool arrived(struct fixture *f, const char *name)
+{
+    struct buf path = { 0 };
+    struct err err = { 0 };
+    bool there;
+    buf_printf(&path, "%s/meta.json", name);
+    assert_true(bucket_exists(f->under, buf_view(&path), &there, &err));
+    buf_deinit(&path);
+    return there;
+}
+
+static bool needs(struct fixture *f, const char *name)
+{
+    struct ulid u;
+    assert_true(ulid_parse(str_c(name), &u));
+    return shipper_needs(f->s, &u);
+}
+
+static void each_block_goes_once_and_the_list_is_thanoss(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err = { 0 };
+    struct buf text = { 0 };
+    begin(&f);
+    assert_int_equal(ship(&f, &err), 2);
+    assert_true(arrived(&f, ONE) && arrived(&f, TWO) && !needs(&f, ONE));
+    assert_true(memfs_get(f.disk, STR("tsdb/thanos.shipper.json"), &text));
+    assert_string_equal(text.p, "{\n\t\"version\": 1,\n\t\"uploaded\": [\n\t\t\"" TWO
+                                "\",\n\t\t\"" ONE "\"\n\t]\n}\n");
+    assert_false(fs_exists(memfs_fs(f.disk), STR("tsdb/thanos/upload/" ONE)));
+    struct ulid one, big;
+    assert_true(ulid_parse(STR(ONE), &one) && ulid_parse(STR(BIG), &big));
+    assert_false(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &one) ||
+                 shipper_list_lacks(f.o.fs, STR("none"), &big));
+    assert_true(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &big));
+    /* The compactor has removed it since. */
+    assert_true(bucket_remove_folder(f.under, STR(ONE), &err));
+    shipper_free(f.s);
+    f.s = NULL;
+    assert_int_equal(ship(&f, &err), 0);
+    assert_false(arrived(&f, ONE));
+    buf_deinit(&text);
+    end(&f);
+}
+
+static void without_the_list_the_bucket_is_asked(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err = { 0 };
+    begin(&f);
+    assert_int_equal(ship(&f, &err), 2);
+    memfs_put(f.disk, STR("tsdb/thanos.shipper.json"), STR("{\"version\": 1, \"uplo"));
+    shipper_free(f.s);
+    f.s = NULL;
+    assert_int_equal(ship(&f, &err), 0);
+    assert_false(needs(&f, ONE) || needs(&f, TWO));
+    end(&f);
+}
+
+static void a_block_that_fails_keeps_newer_ones_waiting_unless_told_otherwise(void **state)
+{
+    (void)state;
+    for (int go_on = 0; go_on < 2; go_on++) {
+        struct fixture f;
+        struct err err = { 0 };
+        begin(&f);
+        f.o.go_on = go_on;
+        f.refuse = STR(TWO);
+        assert_int_equal(ship(&f, &err), -1);
+        assert_int_equal(arrived(&f, ONE), go_on);
+        assert_true(needs(&f, TWO));
+        f.refuse = STR_EMPTY;
+        assert_int_equal(ship(&f, &err), go_on ? 1 : 2);
+        end(&f);
+    }
+}
+
+static void a_block_that_goes_away_here_is_no_failure(void **state)
+{
+    (void)state;
+    for (int staged = 0; staged < 2; staged++) {
+        struct fixture f;
+        struct err err = { 0 };
+        begin(&f);
+        f.o.staged = staged;
+        f.vanish = STR("tsdb/" TWO);
+        assert_int_equal(ship(&f, &err), staged ? 2 : 1);
+        assert_int_equal(arrived(&f, TWO), staged); /* hard links held on to it */
+        assert_true(arrived(&f, ONE));
+        end(&f);
+    }
+}
+
+static void empty_and_compacted_blocks_stay(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct err err = { 0 };
+    begin(&f);
+    give(&f, BIG, 4, 10, 2, "\"" BIG "\"");
+    give(&f, ONE, 2, 4, 0, "\"" ONE "\"");
+    assert_int_equal(ship(&f, &err), 1);
+    assert_false(arrived(&f, BIG) || arrived(&f, ONE) || needs(&f, BIG) || needs(&f, ONE));
+    end(&f);
+}
+
+static void compacted_blocks_go_if_the_bucket_has_nothing_of_them(void **state)
+{
+    (void)state;
+    static const struct {
+        int from_h, to_h;
+        const char *sources;
+        bool goes;
+    } rows[] = {
+        { 4, 10, "\"01HX0000000000000000000008\"", true },
+        { 0, 4, "\"" ONE "\", \"" TWO "\"", false },                     /* it is there already */
+        { 0, 10, "\"" ONE "\", \"01HX0000000000000000000008\"", false }, /* it would overlap */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct fixture f;
+        struct err err = { 0 };
+        begin(&f);
+        f.o.compacted = true;
+        assert_int_equal(ship(&f, &err), 2);
+        give(&f, BIG, rows[i].from_h, rows[i].to_h, 2, rows[i].sources);
+        assert_true(needs(&f, BIG));
+        assert_int_equal(ship(&f, &err), rows[i].goes);
+        assert_int_equal(arrived(&f, BIG), rows[i].goes);
+        assert_false(needs(&f, BIG));
+        end(&f);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_block_goes_once_and_the_list_is_thanoss),
+        cmocka_unit_test(without_the_list_the_bucket_is_asked),
+        cmocka_unit_test(a_block_that_fails_keeps_newer_ones_waiting_unless_told_otherwise),
+        cmocka_unit_test(a_block_that_goes_away_here_is_no_failure),
+        cmocka_unit_test(empty_and_compacted_blocks_stay),
+        cmocka_unit_test(compacted_blocks_go_if_the_bucket_has_nothing_of_them),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,217 @@
+/* A store gateway over a bucket that is written down: which blocks answer, what is fetched for them, and what stays in the folder "kept". */
+#include "longterm/store_gateway/bucketstore.h"
+
+#include "base/num.h"
+#include "lib/spy_blocks.h"
+#include "longterm/store_gateway/block_cache_int.h"
+
+static struct {
+    struct bucket_store *s;
+    struct metric_registry *registry;
+    struct querier *held[8];
+    size_t held_count;
+    struct fetched *one;
+} w;
+
+static void let_go(void)
+{
+    while (w.held_count)
+        querier_close(w.held[--w.held_count]);
+}
+
+static void end_process(void)
+{
+    let_go();
+    if (w.registry)
+        metric_registry_free(w.registry);
+    bucket_store_free(w.s);
+    fetched_close(w.one, true);
+    memset(&w, 0, sizeof w);
+}
+
+/* A new process, with a filter's options; --bytes-max=N, --parallel */
+static void store(void)
+{
+    static char reads[] = "reads";
+    char folder[] = "kept";
+    end_process();
+    w.registry = metric_registry_new();
+    w.s = bucket_store_new(&(struct bucket_store_options){
+        .bucket = site.bucket,
+        .fs = site.fs,
+        .folder = str_c(folder),
+        .filter = spy_filter(),
+        .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
+        .registry = w.registry,
+        .parallel = scenario_has("parallel") ? spy_parallel : NULL,
+        .parallel_arg = reads });
+    folder[0] = '?';
+}
+
+/* sync [NOW] */
+static void sync_store(void)
+{
+    struct err err;
+    if (!bucket_store_sync(w.s, scenario_word(1).n ? scenario_ms(scenario_word(1)) : 0, &err))
+        scenario_say_err(&err);
+}
+
+static void info(void)
+{
+    const struct store_source source = bucket_store_source(w.s);
+    struct store_info i;
+    source.info(source.arg, scenario_arena(), &i);
+    assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
+    scenario_say("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint,
+                 (long long)i.maxt);
+    for (size_t k = 0; k < i.spans_count; k++)
+        scenario_say("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),
+                     spy_time(i.spans[k].maxt));
+}
+
+static struct matchers matchers_of(const char *option)
+{
+    struct matchers ms = { 0 };
+    struct err err;
+    assert_true(!scenario_has(option) ||
+                matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_option(option), &ms,
+                               &(struct matcher_notice){ 0 }, &err));
+    return ms;
+}
+
+static void say_samples(struct querier *q)
+{
+    struct matchers ms = matchers_of("read");
+    struct series_set *set;
+    struct series *series = NULL;
+    struct labels first = { 0 };
+    struct columns c = { 0 };
+    struct err err;
+    bool ok = querier_select(q, &ms, NULL, &set, &err);
+    while (ok && (ok = series_set_next(set, &series, &err)) && series) {
+        first = first.n ? first : series->labels;
+        ok = series_read(series, q->mint, q->maxt, &c, &err);
+    }
+    if (scenario_has("first"))
+        scenario_say("the first series' list of labels is %s now", scenario_show(first));
+    if (ok)
+        scenario_say("%zu samples, the last is %.0f", c.n, c.n ? c.v[c.n - 1] : 0);
+    else
+        scenario_say_err(&err);
+    columns_deinit(&c);
+    matchers_deinit(&ms);
+}
+
+/* ask MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows] [--read=MATCHERS [--first]] [--hold] */
+static void ask(void)
+{
+    const struct store_source source = bucket_store_source(w.s);
+    struct store_request q = { .kind = scenario_has("names") ? STORE_ASKS_NAMES : STORE_ASKS_SERIES,
+                               .mint = scenario_ms(scenario_word(1)),
+                               .maxt = scenario_ms(scenario_word(2)),
+                               .resolution_ms = scenario_span("resolution", 0),
+                               .matchers = matchers_of("match"),
+                               .abort = scenario_has("abort"),
+                               .borrows_labels = scenario_has("borrows") };
+    struct store_part *parts;
+    struct strs warnings = { 0 };
+    struct err err;
+    size_t n = 0;
+    if (!source.open(source.arg, scenario_arena(), &q, &parts, &n, &warnings, &err))
+        scenario_say_err(&err);
+    for (size_t i = 0; i < warnings.n; i++)
+        scenario_say("warning: %.*s", STR_ARG(warnings.v[i]));
+    for (size_t i = 0; i < n; i++) {
+        struct querier *one = parts[i].querier;
+        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external),
+                     spy_time(parts[i].resolution_ms), spy_time(one->mint), spy_time(one->maxt));
+        if (scenario_has("read"))
+            say_samples(one);
+        if (scenario_has("hold"))
+            w.held[w.held_count++] = one;
+        else
+            querier_close(one);
+    }
+    store_request_deinit(&q);
+}
+
+/* The blocks that have anything in the folder. */
+static void kept(void)
+{
+    struct buf names = { 0 };
+    struct err err;
+    assert_true(site.fs->list(site.fs, STR("kept"), &names, &err));
+    for (size_t i = 0; i + 1 < names.n; i++)
+        names.p[i] = names.p[i] ? names.p[i] : ' ';
+    scenario_say("%s", names.n ? names.p : "none");
+    buf_deinit(&names);
+}
+
+/* open BLOCK: alone, without a store */
+static void open_block(void)
+{
+    const struct ulid u = spy_ulid(scenario_word(1));
+    struct err err;
+    w.one = fetched_open(site.bucket, site.fs, STR("kept"), &u, &err);
+    assert_non_null(w.one);
+}
+
+/* need FILE PAGE BYTES [--from=N]: as a reader of chunks does, from so many bytes behind the page's start; the file counts from 0 */
+static void need(void)
+{
+    uint64_t file, page, n;
+    struct fs_file *copy;
+    struct err err;
+    char last = 0;
+    size_t got;
+    assert_true(num_parse_u64(scenario_word(1), 10, &file) &&
+                num_parse_u64(scenario_word(2), 10, &page) &&
+                num_parse_u64(scenario_word(3), 10, &n));
+    const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0),
+                   before = w.one->bytes;
+    if (!w.one->block->chunks.fetch(w.one, (size_t)file, at, n, &err)) {
+        scenario_say_err(&err);
+    } else {
+        assert_true(site.fs->open(
+            site.fs,
+            arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1),
+            FS_READ, &copy, &err));
+        assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) &&
+                    (got == 0 || last == 'x'));
+        site.fs->close(site.fs, copy);
+    }
+    if (w.one->bytes != before)
+        scenario_say("%g pages more", (double)(w.one->bytes - before) / FETCH_PAGE_BYTES);
+}
+
+static void counters(void)
+{
+    scenario_say_metrics(w.registry, STR_EMPTY);
+}
+
+static void end(void)
+{
+    end_process();
+    spy_bucket_end();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "store", store },
+        { "sync", sync_store },
+        { "info", info },
+        { "ask", ask },
+        { "let-go", let_go },
+        { "kept", kept },
+        { "counters", counters },
+        { "open", open_block },
+        { "need", need },
+        SPY_BLOCKS_VERBS,
+        { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/longterm/store_gateway/bucketstore.scn",
+                                         "tests/unit/longterm/store_gateway/block_cache.scn",
+                                         NULL };
+    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
+}

@@ -1,0 +1,101 @@
+/* Which blocks answer for a time: the coarsest that will do, finer ones in their gaps. */
+#include "longterm/store_gateway/block_set.h"
+
+#include "base/rng.h"
+#include "base/str.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+static void coarse_blocks_first_and_fine_ones_in_gaps(void **state)
+{
+    /*          0    10   20   30   40
+     * 1 h      |----|
+     * 5 m      |---------|         |--
+     * raw      |----|----|----|----|--  */
+    struct known_block v[] = { { 0, 10, 0, 0 },       { 10, 20, 0, 1 },     { 20, 30, 0, 2 },
+                               { 30, 40, 0, 3 },      { 40, 50, 0, 4 },     { 0, 20, 300000, 5 },
+                               { 40, 50, 300000, 6 }, { 0, 10, 3600000, 7 } };
+    const struct known_block *out[ARRAY_LEN(v)];
+    (void)state;
+    choose_sort(v, ARRAY_LEN(v));
+    size_t n = choose_blocks(v, ARRAY_LEN(v), 0, 45, 3600000, out);
+    const size_t want[] = { 7, 5, 2, 3, 6 };
+    assert_int_equal(n, ARRAY_LEN(want));
+    for (size_t i = 0; i < n; i++)
+        assert_int_equal(out[i]->index, want[i]);
+    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 0, 45, 0, out), 5);
+    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 12, 15, 299999, out), 1);
+    assert_int_equal(out[0]->index, 1);
+    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
+}
+
+static void a_block_within_another_is_read_too(void **state)
+{
+    struct known_block v[] = { { 0, 40, 0, 0 }, { 0, 40, 0, 1 }, { 10, 20, 0, 2 } };
+    const struct known_block *out[ARRAY_LEN(v)];
+    (void)state;
+    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 0, 45, 0, out), 3);
+}
+
+enum { TIMES = 12, BLOCKS = 7 };
+
+static bool has(const struct known_block *b, int64_t t)
+{
+    return b->mint <= t && t < b->maxt;
+}
+
+static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint,
+                      int64_t maxt, int64_t max_ms)
+{
+    for (int64_t t = mint; t <= maxt && b->resolution_ms <= max_ms; t++) {
+        bool hidden = false;
+        for (size_t i = 0; i < BLOCKS; i++)
+            hidden |= has(&v[i], t) && v[i].resolution_ms > b->resolution_ms &&
+                      v[i].resolution_ms <= max_ms;
+        if (has(b, t) && !hidden)
+            return true;
+    }
+    return false;
+}
+
+static void a_block_is_chosen_where_no_coarser_one_is(void **state)
+{
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, 1);
+    for (int round = 0; round < 2000; round++) {
+        struct known_block v[BLOCKS];
+        const struct known_block *out[BLOCKS];
+        int chosen[BLOCKS] = { 0 };
+        for (size_t i = 0; i < BLOCKS; i++) {
+            const int64_t from = (int64_t)(rng_u64(&rng) % TIMES),
+                          width = 1 + (int64_t)(rng_u64(&rng) % 4);
+            v[i] = (struct known_block){ from, from + width, (int64_t)(rng_u64(&rng) % 3), i };
+        }
+        const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES),
+                      maxt = mint + (int64_t)(rng_u64(&rng) % TIMES), max_ms = round % 4 - 1;
+        choose_sort(v, BLOCKS);
+        for (const struct known_block *b = v + 1; b < v + BLOCKS; b++)
+            assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <=
+                        -b->resolution_ms * 10000 + b->mint * 100 + b->maxt);
+        for (size_t n = choose_blocks(v, BLOCKS, mint, maxt, max_ms, out); n-- > 0;)
+            chosen[out[n]->index]++;
+        for (size_t i = 0; i < BLOCKS; i++)
+            assert_int_equal(chosen[v[i].index], is_wanted(v, &v[i], mint, maxt, max_ms));
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(coarse_blocks_first_and_fine_ones_in_gaps),
+        cmocka_unit_test(a_block_within_another_is_read_too),
+        cmocka_unit_test(a_block_is_chosen_where_no_coarser_one_is),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

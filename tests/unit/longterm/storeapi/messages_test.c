@@ -1,0 +1,306 @@
+/* StoreAPI's messages, against bytes that an independent server and client agreed on. */
+#include "longterm/storeapi/messages.h"
+
+#include "base/base64.h"
+#include "base/mem.h"
+#include "base/wire/pb.h"
+#include "lib/pb_text.h"
+#include "lib/scenario.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+static void expect_hex(const struct buf *got, const char *want)
+{
+    struct buf hex = { 0 };
+    hex_encode(buf_view(got), &hex);
+    assert_string_equal(hex.p, want);
+    buf_deinit(&hex);
+}
+
+static struct str bytes(struct arena *a, const char *hex)
+{
+    struct buf b = { 0 };
+    assert_true(hex_decode(str_c(hex), &b));
+    struct str s = arena_str(a, buf_view(&b));
+    buf_deinit(&b);
+    return s;
+}
+
+static void requests_are_read(void **state)
+{
+    struct arena a;
+    struct store_request q;
+    struct err err;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(store_request_read(
+        &a, STORE_ASKS_SERIES,
+        bytes(&a, "08e80710d00f1a0e12085f5f6e616d655f5f1a0275702a02010272077265706c696361"), &q,
+        &err));
+    assert_int_equal(q.mint, 1000);
+    assert_int_equal(q.maxt, 2000);
+    assert_int_equal(q.matchers.n, 1);
+    assert_true(str_eq(q.matchers.v[0].value, STR("up")));
+    assert_int_equal(q.aggregates, 1 << 1 | 1 << 2);
+    assert_true(q.without.n == 1 && str_eq(q.without.v[0], STR("replica")));
+    struct buf again = { 0 };
+    struct store_request same;
+    store_request_write(&again, STORE_ASKS_SERIES, &q);
+    assert_true(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&again), &same, &err));
+    assert_true(same.mint == q.mint && same.aggregates == q.aggregates && same.without.n == 1 &&
+                matchers_eq(&same.matchers, &q.matchers));
+    store_request_deinit(&same);
+    store_request_deinit(&q);
+    buf_deinit(&again);
+    assert_false(
+        store_request_read(&a, STORE_ASKS_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
+    store_request_deinit(&q);
+    arena_deinit(&a);
+}
+
+static void lists_of_labels_in_a_request_are_bounded(void **state)
+{
+    static const char zeros[8193];
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t more = 0; more < 2; more++) {
+        struct buf without = { 0 }, shard = { 0 };
+        struct store_request q;
+        struct err err;
+        for (size_t i = 0; i < 512 + more; i++)
+            pb_write_str(&without, 14, STR("a"));
+        pb_write_str(&shard, 13, str_of(zeros, 8192 + more));
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&without), &q, &err),
+                         !more);
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&shard), &q, &err),
+                         !more);
+        buf_deinit(&without);
+        buf_deinit(&shard);
+    }
+    arena_deinit(&a);
+}
+
+static void series_are_written_and_read(void **state)
+{
+    const struct label l[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("x") } };
+    struct arena a;
+    struct buf b = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct store_chunk c = { .mint = 1000, .maxt = 1000 }, read;
+    c.parts[STORE_RAW] = (struct aggr_part){ CHUNK_XOR, bytes(&a, "0001d00f3ff0000000000000") };
+    size_t mark = store_series_begin(&b, (struct labels){ l, 2 });
+    store_chunk_write(&b, &c);
+    store_series_end(&b, mark);
+    expect_hex(&b, "0a320a0e0a085f5f6e616d655f5f120275700a080a036a6f62120178121608e80710e8071a0e120"
+                   "c0001d00f3ff0000000000000");
+    struct str rest = str_from(buf_view(&b), 2);
+    bool failed = false;
+    assert_true(store_chunk_next(&rest, &read, &failed));
+    assert_int_equal(store_chunk_cmp(&c, &read), 0);
+    assert_false(store_chunk_next(&rest, &read, &failed) || failed);
+    buf_reset(&b);
+    store_warning_write(&b, STR("oops"));
+    expect_hex(&b, "12046f6f7073");
+    buf_deinit(&b);
+    arena_deinit(&a);
+}
+
+static void who_a_store_is(void **state)
+{
+    struct arena a;
+    struct store_info i;
+    struct err err;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(store_info_read(&a,
+                                bytes(&a, "0a0f0a0d0a07636c7573746572120263311207736964656361721a11"
+                                          "08e80710ffffffffffffffff7f18012801"),
+                                &i, &err));
+    assert_true(i.has_store && i.strips_replicas && i.spans_count == 1 &&
+                str_eq(labels_get(i.spans[0].labels, STR("cluster")), STR("c1")));
+    assert_true(i.mint == 1000 && i.maxt == INT64_MAX && str_eq(i.component, STR("sidecar")));
+    arena_deinit(&a);
+}
+
+static void shards_share_the_series(void **state)
+{
+    struct buf shard = { 0 };
+    struct store_request q[2] = { 0 };
+    (void)state;
+    for (size_t i = 0; i < 2; i++) {
+        size_t from = shard.n;
+        pb_write_u64(&shard, 1, i);
+        pb_write_u64(&shard, 2, 2);
+        pb_write_bool(&shard, 3, true);
+        pb_write_str(&shard, 4, STR("pod"));
+        q[i].shard_of = str_of(NULL, shard.n - from);
+    }
+    q[0].shard_of.p = shard.p;
+    q[1].shard_of.p = shard.p + q[0].shard_of.n;
+    for (char c = 'a'; c < 'z'; c++) {
+        const struct label l[] = { { STR("job"), STR("x") }, { STR("pod"), str_of(&c, 1) } };
+        assert_int_equal(store_request_wants(&q[0], (struct labels){ l, 2 }) +
+                             store_request_wants(&q[1], (struct labels){ l, 2 }),
+                         1);
+    }
+    buf_deinit(&shard);
+}
+
+/* ---- verbs: messages are in the text of lib/pb_text.h ---- */
+
+static void say_and_free(struct buf *message)
+{
+    scenario_say("%s", pb_as_text(buf_view(message)));
+    buf_deinit(message);
+}
+
+/* request series|names|values MESSAGE [--hints]: what is read of it, and how that is written */
+static void request(void)
+{
+    static const struct str kinds[] = { STR_INIT("series"), STR_INIT("names"), STR_INIT("values") };
+    const enum store_question kind =
+        (enum store_question)str_index(kinds, STORE_QUESTIONS, scenario_word(1));
+    struct store_request q;
+    struct buf b = { 0 };
+    struct err err;
+    if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
+        matchers_write(&b, &q.matchers);
+        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
+                     "resolution %lld, aggregates "
+                     "%#x, skip %d, batch %zu, shard %s.",
+                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
+                     STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
+                     q.batch, pb_as_text(q.shard_of));
+        if (scenario_has("hints"))
+            q.hints = (struct select_hints){ .step_ms = 7,
+                                             .range_ms = 8,
+                                             .function = STR("sum"),
+                                             .grouping = kinds,
+                                             .grouping_count = 2,
+                                             .by = true };
+        buf_reset(&b);
+        store_request_write(&b, q.kind, &q);
+        say_and_free(&b);
+    } else {
+        scenario_say_err(&err);
+    }
+    store_request_deinit(&q);
+}
+
+/* shard SHARD_INFO LABELS...: which of the series are wanted */
+static void shard(void)
+{
+    const struct store_request q = { .shard_of = pb_of_text(scenario_word(1)) };
+    for (size_t i = 2; scenario_word(i).n; i++)
+        if (store_request_wants(&q, scenario_labels(scenario_word(i))))
+            scenario_say("%s", scenario_word(i).p);
+}
+
+static bool say_series(void *arg, const struct store_series *s, struct err *err)
+{
+    (void)arg;
+    scenario_say("series %s", scenario_show(s->labels));
+    return !labels_has(s->labels, STR("stop")) || err_set(err, ERR_LIMIT, "enough");
+}
+
+static void say_warning(void *arg, struct str text)
+{
+    (void)arg;
+    scenario_say("warning %.*s", STR_ARG(text));
+}
+
+static void frame(void)
+{
+    struct err err;
+    if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)),
+                          &(struct store_frame_calls){ say_series, say_warning, NULL }, &err))
+        scenario_say_err(&err);
+}
+
+/* chunks SERIES [--ordered]: each is read, and written again */
+static void chunks(void)
+{
+    struct store_chunks all = { 0 };
+    struct store_chunk c;
+    struct str rest = pb_of_text(scenario_word(1));
+    bool failed = false;
+    while (store_chunk_next(&rest, &c, &failed))
+        store_chunks_add(&all, &c);
+    if (scenario_has("ordered"))
+        store_chunks_order(&all);
+    for (size_t i = 0; i < all.n; i++) {
+        struct buf b = { 0 };
+        store_chunk_write(&b, &all.v[i]);
+        assert_int_equal(b.p[b.n], 0);
+        say_and_free(&b);
+    }
+    if (failed)
+        scenario_say("damaged, %zu bytes are left", rest.n);
+    mem_free(all.v);
+}
+
+static void texts(void)
+{
+    struct strs found, warnings;
+    struct buf b = { 0 };
+    struct err err;
+    if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings,
+                          &err)) {
+        scenario_say_err(&err);
+        return;
+    }
+    store_texts_write(&b, &found, &warnings);
+    say_and_free(&b);
+}
+
+/* info MESSAGE: it is read, and written again */
+static void info(void)
+{
+    struct store_info i;
+    struct buf b = { 0 };
+    struct err err;
+    if (!store_info_read(scenario_arena(), pb_of_text(scenario_word(1)), &i, &err)) {
+        scenario_say_err(&err);
+        return;
+    }
+    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d",
+                 i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query,
+                 i.has_status);
+    store_info_write(&b, &i);
+    say_and_free(&b);
+}
+
+static void nothing(void)
+{
+}
+
+static const struct scenario_verb verbs[] = {
+    { "request", request },
+    { "shard", shard },
+    { "frame", frame },
+    { "chunks", chunks },
+    { "texts", texts },
+    { "info", info },
+    { 0 },
+};
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(requests_are_read),
+        cmocka_unit_test(lists_of_labels_in_a_request_are_bounded),
+        cmocka_unit_test(series_are_written_and_read),
+        cmocka_unit_test(who_a_store_is),
+        cmocka_unit_test(shards_share_the_series),
+    };
+    static const char *const paths[] = { "tests/unit/longterm/storeapi/messages.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths) || failed;
+}

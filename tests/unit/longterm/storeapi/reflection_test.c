@@ -1,0 +1,40 @@
+/* What tools learn of the services. Messages are in the text of lib/pb_text.h. */
+#include "longterm/storeapi/reflection.h"
+
+#include "base/wire/pb.h"
+#include "lib/pb_text.h"
+#include "lib/scenario.h"
+
+/* ask REQUEST [--name]: of a file only its name. A file's parts stand on lines of their own. */
+static void ask(void)
+{
+    struct buf out = { 0 };
+    struct pb_field answer[8], files[2], f;
+    struct pb_reader pb;
+    const struct str request = pb_of_text(scenario_word(1));
+    store_reflect(request, &out);
+    assert_true(pb_last_fields(buf_view(&out), answer, ARRAY_LEN(answer)) &&
+                str_eq(answer[2].bytes, request));
+    if (answer[4].bytes.n == 0) {
+        scenario_say("%s", pb_as_text(buf_view(&out)));
+    } else {
+        assert_true(pb_last_fields(answer[4].bytes, files, ARRAY_LEN(files)));
+        pb_reader_init(&pb, files[1].bytes);
+        for (struct str from = pb.rest; pb_next(&pb, &f); from = pb.rest)
+            if (f.number <= 3 || !scenario_has("name"))
+                scenario_say("%s", pb_as_text(str_sub(from, 0, from.n - pb.rest.n)));
+    }
+    buf_deinit(&out);
+}
+
+static void nothing(void)
+{
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = { { "ask", ask }, { 0 } };
+    return scenario_main(
+        &(struct scenario_world){ nothing, nothing, verbs },
+        (const char *const[]){ "tests/unit/longterm/storeapi/reflection.scn", NULL });
+}

@@ -1,0 +1,60 @@
+/* Which format and which escaping an Accept header gets. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "model/expfmt/write.h"
+
+#define PROTOBUF "application/vnd.google.protobuf;encoding=delimited"
+#define TEN      "a,a,a,a,a,a,a,a,a,a,"
+
+static void the_best_range_that_we_write_wins(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *accept;
+        enum expfmt_format format;
+        enum expfmt_escaping escaping;
+    } cases[] = {
+        { PROTOBUF, EXPFMT_PROTOBUF, EXPFMT_UNDERSCORES },
+        { " Application/vnd.google.protobuf ; Encoding = \"delimited\" ; ESCAPING=dots",
+          EXPFMT_PROTOBUF, EXPFMT_DOTS },
+        { "application/vnd.google.protobuf", EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { "application/vnd.google.protobuf;encoding=text;escaping=values", EXPFMT_TEXT_0_0_4,
+          EXPFMT_VALUES },
+        { "text/plain," PROTOBUF, EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { "text/plain;version=0.0.4," PROTOBUF, EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { "text/plain;version=1.0.0," PROTOBUF, EXPFMT_PROTOBUF, EXPFMT_UNDERSCORES },
+        { "text/plain;q=0.9,a;q=0.1;escaping=dots," PROTOBUF, EXPFMT_PROTOBUF, EXPFMT_UNDERSCORES },
+        { "text/plain;q=1," PROTOBUF, EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { "text/plain;q=1," PROTOBUF ";q=x", EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { "text/plain;q=0.9," PROTOBUF ";q=0.1;q=x", EXPFMT_PROTOBUF, EXPFMT_UNDERSCORES },
+        { "text/plain;x=0," PROTOBUF, EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+        { PROTOBUF ";q=0.5;escaping=other,a;escaping=allow-utf-8,b;q=0.1", EXPFMT_PROTOBUF,
+          EXPFMT_UTF8 },
+        { "a;escaping=dots,text/plain;escaping=underscores", EXPFMT_TEXT_0_0_4,
+          EXPFMT_UNDERSCORES },
+        { TEN TEN TEN "a," PROTOBUF, EXPFMT_PROTOBUF, EXPFMT_UNDERSCORES },
+        { TEN TEN TEN "a,a," PROTOBUF, EXPFMT_TEXT_0_0_4, EXPFMT_UNDERSCORES },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct expfmt_choice c = expfmt_negotiate_samples(str_c(cases[i].accept));
+        if (c.format != cases[i].format || c.escaping != cases[i].escaping)
+            fail_msg("%s: %s", cases[i].accept, c.content_type.p);
+        assert_int_equal(expfmt_negotiate(str_c(cases[i].accept)).format, EXPFMT_TEXT_0_0_4);
+    }
+    assert_string_equal(expfmt_negotiate_samples(STR(PROTOBUF ";escaping=dots")).content_type.p,
+                        "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; "
+                        "encoding=delimited; escaping=dots");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_best_range_that_we_write_wins),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

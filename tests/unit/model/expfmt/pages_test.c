@@ -1,0 +1,226 @@
+/* What the parsers make of pages. The verbs are the formats: text, openmetrics, protobuf.
+ *
+ * Each further line of a step is a page, and is answered by a line; with --page all are one, and each entry is a line. Texts have Go's
+ * escapes, and OpenMetrics gets its end unless it is --bare. Protobuf is a family a line, or with --bare the bytes themselves.
+ *
+ *     --native --classic --nhcb --starts --keep-bounds --keep-empty --type-and-unit     how it is read
+ *     --keys                                                                            shows what a series is known by */
+#include "lib/scenario.h"
+
+#include "base/mem.h"
+#include "base/num.h"
+#include "base/utf8.h"
+#include "lib/pb_text.h"
+#include "model/expfmt/starts.h"
+#include "model/sample.h"
+
+static struct {
+    enum expfmt_syntax syntax;
+    struct expfmt_parser parser;
+    struct expfmt_starts starts;
+    struct expfmt_mark marks[64]; /* of the entries of the page before */
+} w;
+
+static void show_number(struct buf *b, const char *before, double v)
+{
+    buf_c(b, before);
+    num_write_f64(b, v, 'g', -1);
+    buf_c(b, is_stale_nan(v) ? "(stale)" : "");
+}
+
+static void show_side(struct buf *b, char sign, const struct float_side *side)
+{
+    for (size_t i = 0; i < side->spans_count; i++)
+        buf_printf(b, " %c(%d,%u)", sign, side->spans[i].offset, side->spans[i].length);
+    for (size_t i = 0; i < side->buckets_count; i++)
+        show_number(b, i ? "," : " ", side->buckets[i]);
+}
+
+static void show_histogram(struct buf *b, const struct expfmt_parser *p)
+{
+    struct float_histogram h;
+    assert_true(!p->h != !p->fh && p->value == 0);
+    if (p->h)
+        float_histogram_from_int(scenario_arena(), p->h, &h);
+    else
+        h = *p->fh;
+    buf_printf(b, " %s%s schema=%d", p->h ? "integer" : "float",
+               h.hint == RESET_GAUGE ? " gauge"
+               : h.hint              ? " hinted"
+                                     : "",
+               h.schema);
+    show_number(b, " count=", h.count);
+    show_number(b, " sum=", h.sum);
+    if (h.zero_count != 0 || h.zero_threshold != 0)
+        buf_printf(b, " zero=%g within %g", h.zero_count, h.zero_threshold);
+    show_side(b, '+', &h.positive);
+    show_side(b, '-', &h.negative);
+    for (size_t i = 0; i < h.custom_values_count; i++)
+        show_number(b, i ? "," : " bounds=", h.custom_values[i]);
+}
+
+static bool show_exemplars(struct buf *b, struct expfmt_parser *p, struct err *err)
+{
+    struct labels ls;
+    for (bool more = p->has_exemplar; more; more = expfmt_next_exemplar(p)) {
+        if (!expfmt_exemplar(p, scenario_arena(), &ls, err))
+            return false;
+        buf_printf(b, " # %s", scenario_show(ls));
+        show_number(b, " ", p->exemplar_value);
+        if (p->exemplar_has_t)
+            buf_printf(b, " @%lld", (long long)p->exemplar_t);
+    }
+    if (!p->has_exemplar && !p->nhcb)
+        assert_false(expfmt_exemplar(p, scenario_arena(), &ls, &(struct err){ 0 }));
+    return true;
+}
+
+static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry,
+                        struct err *err)
+{
+    struct labels ls;
+    bool duplicate = true;
+    int64_t start = 0;
+    if (scenario_has("starts") && !expfmt_start_of(&w.starts, p, &start))
+        buf_c(b, "no sample: ");
+    if (!expfmt_labels(p, scenario_arena(), &ls, &duplicate, err))
+        return false;
+    for (size_t i = 1; i < ls.n; i++)
+        assert_true(str_cmp(ls.v[i - 1].name, ls.v[i].name) <= 0);
+    buf_printf(b, "%s%s", scenario_has("keys") ? go_quoted(p->series).text : scenario_show(ls),
+               duplicate ? " (a name twice)" : "");
+    if (entry == EXPFMT_HISTOGRAM)
+        show_histogram(b, p);
+    else
+        show_number(b, " ", p->value);
+    assert_true(entry == EXPFMT_HISTOGRAM || (!p->h && !p->fh));
+    if (p->has_t)
+        buf_printf(b, " @%lld", (long long)p->t);
+    if (start)
+        buf_printf(b, " since %lld", (long long)start);
+    return show_exemplars(b, p, err);
+}
+
+static bool show_entry(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry,
+                       struct err *err)
+{
+    if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
+        return show_sample(b, p, entry, err);
+    if (entry == EXPFMT_COMMENT)
+        buf_c(b, "comment");
+    else if (entry == EXPFMT_TYPE)
+        buf_printf(b, "type %s %s", go_quoted(p->family).text, expfmt_type_text(p->type).p);
+    else
+        buf_printf(b, "%s %s %s", entry == EXPFMT_HELP ? "help" : "unit", go_quoted(p->family).text,
+                   go_quoted(p->meta).text);
+    return true;
+}
+
+/* From memory that ends where the page does. `knowing`: each series is expected as the reading before found it. */
+static struct str read_page(struct str page, bool knowing)
+{
+    struct expfmt_parser *p = &w.parser;
+    char *memory = mem_dup(page.p, page.n);
+    const char *separator = scenario_has("page") ? "\n" : " | ";
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    enum expfmt_entry entry;
+    bool ok = true, hit;
+    expfmt_parser_init(p, w.syntax, str_of(memory, page.n));
+    p->seed = 7;
+    p->keep_bounds = scenario_has("keep-bounds");
+    p->keep_empty = scenario_has("keep-empty");
+    p->type_and_unit = scenario_has("type-and-unit");
+    expfmt_parser_native(p, scenario_has("native"), scenario_has("classic"));
+    if (scenario_has("nhcb"))
+        expfmt_parser_nhcb(p, scenario_has("classic"));
+    expfmt_starts_begin(&w.starts, p);
+    for (struct expfmt_mark *mark = w.marks; ok; mark++) {
+        assert_true(mark < w.marks + ARRAY_LEN(w.marks));
+        ok = knowing ? expfmt_next_known(p, *mark, &hit, &entry, &err)
+                     : expfmt_next(p, &entry, &err);
+        *mark = ok && entry == EXPFMT_SERIES ? expfmt_mark(p, entry) : (struct expfmt_mark){ 0 };
+        if (ok && entry == EXPFMT_END)
+            break;
+        buf_c(&b, b.n ? separator : "");
+        ok = ok && show_entry(&b, p, entry, &err);
+    }
+    assert_int_equal(err.code, ok ? ERR_NONE : ERR_INVALID);
+    buf_c(&b, ok || b.n == 0 || str_ends(buf_view(&b), str_c(separator)) ? "" : " ");
+    buf_printf(&b, "%s%s", !ok ? "! " : b.n ? "" : "nothing", err.text);
+    mem_free(memory);
+    return arena_str_take(scenario_arena(), &b);
+}
+
+/* No cut is read beyond its end; neither what is remembered nor the short ways, which need room behind a line, change what is read. */
+static void say_page(struct str page)
+{
+    for (size_t n = page.n > 80 ? page.n : 0; n < page.n; n++) {
+        const struct str cut = read_page(str_sub(page, 0, n), true);
+        assert_string_equal(read_page(str_sub(page, 0, n), false).p, cut.p);
+    }
+    const struct str said = read_page(page, false);
+    assert_string_equal(read_page(page, true).p, said.p);
+    for (int knowing = 0;
+         w.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && knowing < 2; knowing++)
+        assert_string_equal(
+            read_page(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), knowing).p,
+            said.p);
+    scenario_say("%s", said.p);
+}
+
+static void add_line(struct buf *page, struct str line)
+{
+    if (w.syntax == EXPFMT_SYNTAX_PROTOBUF) {
+        buf_str(page,
+                scenario_has("bare")
+                    ? pb_of_text(line)
+                    : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))),
+                               1));
+        return;
+    }
+    while (line.n)
+        assert_true(go_unquote_char(page, &line, '\0'));
+    buf_c(page, scenario_has("bare") ? "" : "\n");
+}
+
+static void read_pages(void)
+{
+    const char first = scenario_word(0).p[0];
+    struct buf page = { 0 };
+    w.syntax = first == 't'   ? EXPFMT_SYNTAX_TEXT
+               : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS
+                              : EXPFMT_SYNTAX_PROTOBUF;
+    for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);) {
+        add_line(&page, line);
+        if (rest.n && scenario_has("page"))
+            continue;
+        buf_c(&page,
+              w.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare") ? "# EOF\n" : "");
+        say_page(arena_str_take(scenario_arena(), &page));
+    }
+}
+
+static void begin(void)
+{
+    expfmt_starts_init(&w.starts);
+}
+
+static void end(void)
+{
+    expfmt_parser_deinit(&w.parser);
+    assert_null(w.parser.spans);
+    expfmt_starts_deinit(&w.starts);
+    memset(&w, 0, sizeof w); /* what is still held is a leak */
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "text", read_pages }, { "openmetrics", read_pages }, { "protobuf", read_pages }, { 0 }
+    };
+    static const char *const paths[] = { "tests/unit/model/expfmt/text.scn",
+                                         "tests/unit/model/expfmt/protobuf.scn",
+                                         "tests/unit/model/expfmt/histograms.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}

@@ -1,0 +1,186 @@
+/* Samples of a store as an exposition: families, escaped names, histograms; protobuf is read back. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "lib/pb_literal.h"
+#include "model/expfmt/parse.h"
+#include "model/expfmt/samples.h"
+
+#include <math.h>
+
+static struct label plain[] = { { STR_INIT("a"), STR_INIT("q\"\\\n") },
+                                { STR_INIT("instance"), STR_INIT("") } };
+static struct label dotted[] = { { STR_INIT("la.bel"), STR_INIT("1") } };
+static double buckets[] = { 2, 3 }, few[] = { 1.5 };
+static const double bounds[] = { 0.5, 1, 2 };
+static const struct histogram_span one[] = { { -1, 1 } }, custom[] = { { 0, 1 }, { 1, 1 } };
+static const struct float_histogram native = {
+    .schema = 2, .count = 1.5, .sum = -3, .zero_threshold = 0.25, .negative = { one, 1, few, 1 }
+};
+static const struct float_histogram nhcb = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                             .count = 6,
+                                             .sum = 7.5,
+                                             .hint = RESET_GAUGE,
+                                             .positive = { custom, 2, buckets, 2 },
+                                             .custom_values = bounds,
+                                             .custom_values_count = 3 };
+
+static void write(struct buf *out, const char *accept)
+{
+    struct expfmt_samples w = { .out = out, .choice = expfmt_negotiate_samples(str_c(accept)) };
+    const struct expfmt_sample samples[] = {
+        { STR_INIT("m"), { plain, 2 }, 1000, -0.0, NULL },
+        { STR_INIT("m"), { NULL, 0 }, -5, (double)INFINITY, NULL },
+        { STR_INIT("m"), { dotted, 1 }, 7, 0, &nhcb },
+        { STR_INIT(""), { plain, 2 }, 1, 1, NULL },
+        { STR_INIT("n"), { NULL, 0 }, 8, 0, &native },
+        { STR_INIT("n\xc3\xa4_.1"), { dotted, 1 }, 9, 1e22, NULL },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(samples); i++)
+        expfmt_samples_put(&w, &samples[i]);
+    expfmt_samples_end(&w);
+}
+
+static void expect(const char *accept, const char *label, const char *odd)
+{
+    struct buf got = { 0 }, want = { 0 };
+    write(&got, accept);
+    buf_printf(
+        &want,
+        "# TYPE m untyped\nm{a=\"q\\\"\\\\\\n\",instance=\"\"} 0 1000\nm +Inf -5\n# TYPE m "
+        "histogram\n"
+        "m_bucket{%s=\"1\",le=\"0.5\"} 2 7\nm_bucket{%s=\"1\",le=\"1\"} 2 "
+        "7\nm_bucket{%s=\"1\",le=\"2\"} 5 7\n"
+        "m_bucket{%s=\"1\",le=\"+Inf\"} 6 7\nm_sum{%s=\"1\"} 7.5 7\nm_count{%s=\"1\"} 6 7\n%s",
+        label, label, label, label, label, label, odd);
+    buf_byte(&got, '\0');
+    buf_byte(&want, '\0');
+    assert_string_equal(got.p, want.p);
+    buf_deinit(&got);
+    buf_deinit(&want);
+}
+
+static void texts_escape_names_as_they_are_asked_to(void **state)
+{
+    (void)state;
+    expect("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
+    expect("text/plain;escaping=dots", "la_dot_bel",
+           "# TYPE n_____dot_1 untyped\nn_____dot_1{la_dot_bel=\"1\"} 1e+22 9\n");
+    expect("text/plain;escaping=values", "U__la_2e_bel",
+           "# TYPE U__n_e4____2e_1 untyped\nU__n_e4____2e_1{U__la_2e_bel=\"1\"} 1e+22 9\n");
+    expect("text/plain;version=0.0.4;escaping=allow-utf-8", "\"la.bel\"",
+           "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
+}
+
+static void protobuf_has_native_histograms(void **state)
+{
+    (void)state;
+    struct buf body = { 0 };
+    struct expfmt_parser p = { 0 };
+    struct err err = { 0 };
+    enum expfmt_entry entry;
+    size_t series = 0, natives = 0;
+    write(&body, "application/"
+                 "vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;"
+                 "escaping=allow-utf-8");
+    expfmt_parser_init(&p, EXPFMT_SYNTAX_PROTOBUF, buf_view(&body));
+    expfmt_parser_native(&p, true, false);
+    while (expfmt_next(&p, &entry, &err) && entry != EXPFMT_END) {
+        series += entry == EXPFMT_SERIES;
+        if (entry != EXPFMT_HISTOGRAM)
+            continue;
+        natives++;
+        assert_non_null(p.fh);
+        assert_true(float_histogram_eq(p.fh, &native));
+        assert_int_equal(p.t, 8);
+    }
+    assert_int_equal(err.code, ERR_NONE);
+    assert_int_equal(natives, 1);
+    assert_int_equal(series, 3 + 6); /* the floats, and the classic histogram */
+    expfmt_parser_deinit(&p);
+    buf_deinit(&body);
+}
+
+static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **state)
+{
+    (void)state;
+    static const struct {
+        enum expfmt_escaping escaping;
+        const char *text;
+    } cases[] = {
+        { EXPFMT_UNDERSCORES, "# TYPE _2:__ histogram\n_2:___bucket{le=\"+Inf\"} 0 1\n_2:___sum 0 "
+                              "1\n_2:___count 0 1\n" },
+        { EXPFMT_UTF8,
+          "# TYPE \"12:\\\"\xc5\xa1\" histogram\n{\"12:\\\"\xc5\xa1_bucket\",le=\"+Inf\"} 0 "
+          "1\n{\"12:\\\"\xc5\xa1_sum\"} 0 1\n"
+          "{\"12:\\\"\xc5\xa1_count\"} 0 1\n" },
+    };
+    const struct float_histogram empty = { .schema = HISTOGRAM_SCHEMA_CUSTOM };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf out = { 0 };
+        struct expfmt_samples w = { .out = &out, .choice.escaping = cases[i].escaping };
+        expfmt_samples_put(
+            &w, &(struct expfmt_sample){ .name = STR("12:\"\xc5\xa1"), .t = 1, .h = &empty });
+        expfmt_samples_end(&w);
+        assert_string_equal(out.p, cases[i].text);
+        buf_deinit(&out);
+    }
+}
+
+#define F(v) ((unsigned long long)f64_bits(v))
+
+static void protobuf_has_the_fields_of_its_schema(void **state)
+{
+    (void)state;
+    const struct float_histogram both = { .schema = 2,
+                                          .count = 9,
+                                          .sum = -3,
+                                          .zero_threshold = 0.25,
+                                          .zero_count = 4,
+                                          .positive = { custom, 2, buckets, 2 },
+                                          .negative = { one, 1, few, 1 } };
+    const struct expfmt_sample samples[] = {
+        { STR_INIT("a.b"), { dotted, 1 }, 5, 1.5, NULL },
+        { STR_INIT("a.b"), { NULL, 0 }, 6, 2.5, NULL },
+        { STR_INIT("a.b"), { NULL, 0 }, 7, 0, &both },
+        { STR_INIT("c"), { NULL, 0 }, 8, 0, &nhcb },
+    };
+    struct buf out = { 0 };
+    struct expfmt_samples w = { .out = &out, .choice.format = EXPFMT_PROTOBUF };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(samples); i++)
+        expfmt_samples_put(&w, &samples[i]);
+    expfmt_samples_end(&w);
+    expfmt_samples_end(&w);
+    const struct str families[] = {
+        pb_literal(&a, "{1'a_b' 3=3 4{1{1'la_bel' 2'1'} 5{1#%llu} 6=5} 4{5{1#%llu} 6=6}}", F(1.5),
+                   F(2.5)),
+        pb_literal(&a,
+                   "{1'a_b' 3=4 4{7{2#%llu 4#%llu 5=4 6#%llu 8#%llu 9{1=1 2=1} 11#%llu 12{1=0 2=1} "
+                   "12{1=2 2=1} 14#%llu 14#%llu} 6=7}}",
+                   F(-3), F(9), F(0.25), F(4), F(1.5), F(2), F(3)),
+        pb_literal(
+            &a,
+            "{1'c' 3=5 4{7{2#%llu 4#%llu 3{2#%llu 4#%llu} 3{2#%llu 4#%llu} 3{2#%llu 4#%llu}} 6=8}}",
+            F(7.5), F(6), F(0.5), F(2), F(1), F(2), F(2), F(5)),
+    };
+    assert_true(str_eq(buf_view(&out), arena_concat(&a, families, ARRAY_LEN(families))));
+    arena_deinit(&a);
+    buf_deinit(&out);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(texts_escape_names_as_they_are_asked_to),
+        cmocka_unit_test(protobuf_has_native_histograms),
+        cmocka_unit_test(a_name_may_not_begin_with_a_digit_and_quotes_are_escaped),
+        cmocka_unit_test(protobuf_has_the_fields_of_its_schema),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

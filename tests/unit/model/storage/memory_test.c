@@ -1,0 +1,324 @@
+/* The store in memory: it has to refuse and answer as the real one does, or `tocsinctl test rules` would lie. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/mem.h"
+#include "model/storage/memory.h"
+
+struct fixture {
+    struct storage *st;
+    struct appender *a;
+    struct arena arena;
+    struct err err;
+};
+
+static int set_up(void **state)
+{
+    struct fixture *f = *state = MEM_NEW(struct fixture);
+    f->st = memory_storage_new();
+    arena_init(&f->arena, ARENA_NO_LIMIT);
+    return !storage_appender(f->st, NULL, &f->a, &f->err);
+}
+
+static int tear_down(void **state)
+{
+    struct fixture *f = *state;
+    append_rollback(f->a);
+    memory_storage_free(f->st);
+    memory_storage_free(NULL);
+    arena_deinit(&f->arena);
+    mem_free(f);
+    return 0;
+}
+
+static void next_batch(struct fixture *f, bool keep)
+{
+    if (keep)
+        assert_true(append_commit(f->a, &f->err));
+    else
+        append_rollback(f->a);
+    assert_true(storage_appender(f->st, NULL, &f->a, &f->err));
+}
+
+/* "ab": {a="b"} */
+static struct labels *labels(struct fixture *f, const char *text)
+{
+    struct labels *ls = ARENA_NEW(&f->arena, struct labels);
+    *ls = labels_copy(&f->arena,
+                      (struct labels){ &(struct label){ { text, 1 }, str_c(text + 1) }, 1 });
+    return ls;
+}
+
+static enum append_status put(struct fixture *f, const char *series, int64_t t, double v)
+{
+    return append_sample(f->a, &(series_ref){ 0 }, labels(f, series), t, v);
+}
+
+static enum append_status put_histogram(struct fixture *f, const char *series, int64_t t,
+                                        struct float_histogram h)
+{
+    return append_histogram(f->a, &(series_ref){ 0 }, labels(f, series), t, NULL, &h);
+}
+
+static struct querier *cut(struct fixture *f, int64_t mint, int64_t maxt)
+{
+    struct querier *q;
+    assert_true(storage_querier(f->st, &f->arena, mint, maxt, &q, &f->err));
+    return q;
+}
+
+/* "ab 1@2 h0@3": of a histogram its hint. */
+static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_t limit)
+{
+    struct series_set *set;
+    struct series *s;
+    struct columns c = { 0 };
+    struct buf b = { 0 };
+    assert_true(querier_select(cut(f, mint, maxt), &(struct matchers){ 0 },
+                               &(struct select_hints){ .limit = limit }, &set, &f->err));
+    for (; series_set_next(set, &s, &f->err) && s; columns_reset(&c)) {
+        assert_true(series_read(s, mint, maxt, &c, &f->err));
+        assert_false(series_chunks(s, mint, maxt, NULL, NULL, &f->err));
+        buf_printf(&b, "%s%.*s%.*s", b.n ? ", " : "", STR_ARG(s->labels.v->name),
+                   STR_ARG(s->labels.v->value));
+        for (size_t i = 0; i < c.n; i++)
+            buf_printf(&b, " %g@%lld", c.v[i], (long long)c.t[i]);
+        for (size_t i = 0; i < c.hn; i++)
+            buf_printf(&b, " h%d@%lld", (int)c.h[i]->hint, (long long)c.ht[i]);
+    }
+    columns_deinit(&c);
+    return arena_str_take(&f->arena, &b).p;
+}
+
+static void a_series_has_one_sample_a_time_in_order(void **state)
+{
+    struct fixture *f = *state;
+    const struct float_histogram h = { 0 };
+    assert_int_equal(put(f, "a1", -5, 0), APPEND_OK);
+    assert_int_equal(put(f, "a1", -5, 0), APPEND_OK);
+    assert_int_equal(put(f, "a1", -5, 2), APPEND_DUPLICATE);
+    assert_int_equal(put_histogram(f, "a1", -5, h), APPEND_DUPLICATE);
+    assert_int_equal(put(f, "a1", -6, 1), APPEND_OUT_OF_ORDER);
+    assert_string_equal(f->a->detail.text, "out of order sample");
+    assert_int_equal(put_histogram(f, "a1", 0, h), APPEND_OK);
+    assert_int_equal(put(f, "a1", 0, 0), APPEND_DUPLICATE);
+    assert_int_equal(put_histogram(f, "a1", -1, h), APPEND_OUT_OF_ORDER);
+    assert_string_equal(read_all(f, -9, 9, 0), "");
+    next_batch(f, true);
+    assert_string_equal(read_all(f, -9, 9, 0), "a1 0@-5 h0@0");
+}
+
+static void a_reference_stands_for_the_labels(void **state)
+{
+    struct fixture *f = *state;
+    series_ref ref = 0, dead;
+    assert_int_equal(append_find(f->a, labels(f, "a1")), 0);
+    assert_int_equal(append_sample(f->a, &ref, NULL, 1, 1), APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_sample(f->a, &ref, &(struct labels){ 0 }, 1, 1), APPEND_BAD_LABELS);
+    assert_int_equal(append_exemplar(f->a, 0, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_metadata(f->a, 0, &(struct series_metadata){ 0 }),
+                     APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_sample(f->a, &ref, labels(f, "a1"), 1, 1), APPEND_OK);
+    assert_int_equal(append_find(f->a, labels(f, "a1")), ref);
+    assert_int_equal(append_sample(f->a, &ref, NULL, 2, 2), APPEND_OK);
+    dead = ref + 1;
+    assert_int_equal(append_histogram(f->a, &dead, NULL, 3, &(struct int_histogram){ 0 }, NULL),
+                     APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_exemplar(f->a, dead, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
+    assert_int_equal(append_metadata(f->a, dead, &(struct series_metadata){ 0 }),
+                     APPEND_UNKNOWN_SERIES);
+    assert_int_equal(
+        append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
+}
+
+static void after_a_rollback_a_series_goes_on_from_what_was_committed(void **state)
+{
+    struct fixture *f = *state;
+    const struct float_histogram h = { 0 };
+    static const char *const all[] = { "anew", "afloat", "ahistogram", "aboth" };
+    put_histogram(f, "afloat", 4, h), put(f, "afloat", 5, 7);
+    put_histogram(f, "ahistogram", 5, h);
+    put(f, "aboth", 4, 0), put_histogram(f, "aboth", 5, h);
+    next_batch(f, true);
+    for (size_t i = 0; i < ARRAY_LEN(all); i++)
+        assert_int_equal(put(f, all[i], 9, 9), APPEND_OK);
+    next_batch(f, false);
+    for (size_t i = 0; i < ARRAY_LEN(all); i++) {
+        assert_int_equal(put(f, all[i], 4, 0), i ? APPEND_OUT_OF_ORDER : APPEND_OK);
+        assert_int_equal(put(f, all[i], 5, i == 1 ? 7 : 0), i < 2 ? APPEND_OK : APPEND_DUPLICATE);
+    }
+}
+
+static void a_histogram_is_no_reset_only_where_it_goes_on_from_the_last(void **state)
+{
+    struct fixture *f = *state;
+    static const double one = 1, two = 2;
+    static const struct {
+        struct float_histogram h;
+        enum counter_reset_hint read;
+    } row[] = {
+        { { .count = 1 }, RESET_UNKNOWN },
+        { { .count = 2 }, RESET_NO },
+        { { .count = 1, .hint = RESET_NO }, RESET_UNKNOWN },
+        { { .count = 2, .hint = RESET_YES }, RESET_UNKNOWN },
+        { { .count = 2, .hint = RESET_GAUGE }, RESET_GAUGE },
+        { { .count = 2 }, RESET_UNKNOWN },
+        { { .count = 2, .schema = -1 }, RESET_UNKNOWN },
+        { { .count = 2, .schema = -1, .zero_threshold = 1 }, RESET_UNKNOWN },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 },
+          RESET_UNKNOWN },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &one, .custom_values_count = 1 },
+          RESET_NO },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM, .custom_values = &two, .custom_values_count = 1 },
+          RESET_UNKNOWN },
+        { { .schema = HISTOGRAM_SCHEMA_CUSTOM }, RESET_UNKNOWN },
+    };
+    for (int64_t t = 0; t < (int64_t)ARRAY_LEN(row); t++) {
+        assert_int_equal(put_histogram(f, "a1", t, row[t].h), APPEND_OK);
+        next_batch(f, true);
+        assert_string_equal(
+            read_all(f, t, t, 0),
+            arena_printf(&f->arena, "a1 h%d@%lld", (int)row[t].read, (long long)t).p);
+    }
+}
+
+static const char *joined(struct fixture *f, struct strs s)
+{
+    return arena_concat(&f->arena, s.v, s.n).p;
+}
+
+static void series_and_labels_are_sorted_and_limited(void **state)
+{
+    struct fixture *f = *state;
+    const struct matchers without_a = {
+        &(struct matcher){ .op = MATCH_EQ, .name = STR("a"), .value = STR_EMPTY }, 1
+    };
+    struct strs s;
+    int64_t t = 0;
+    assert_false(storage_start_time(f->st, &t));
+    put(f, "b2", 5, 1), put(f, "b2", 6, 2), put(f, "b2", 7, 3), put(f, "b1", 4, 4);
+    next_batch(f, true);
+    assert_true(storage_start_time(f->st, &t) && t == 4);
+    assert_string_equal(read_all(f, 4, 6, 0), "b1 4@4, b2 1@5 2@6");
+    put_histogram(f, "a3", 3, (struct float_histogram){ 0 }),
+        put_histogram(f, "c4", 8, (struct float_histogram){ 0 });
+    next_batch(f, true);
+    assert_true(storage_start_time(f->st, &t) && t == 3);
+    assert_string_equal(read_all(f, 3, 9, 2), "a3 h0@3, b1 4@4");
+    assert_string_equal(read_all(f, 6, 7, 0), "b2 2@6 3@7");
+    assert_true(querier_label_names(cut(f, 0, 9), NULL, 0, &s, &f->err));
+    assert_string_equal(joined(f, s), "abc");
+    assert_true(querier_label_names(cut(f, 0, 9), &without_a, 1, &s, &f->err));
+    assert_string_equal(joined(f, s), "b");
+    assert_true(querier_label_values(cut(f, 0, 9), STR("b"), &without_a, 0, &s, &f->err));
+    assert_string_equal(joined(f, s), "12");
+    assert_true(querier_label_values(cut(f, 0, 9), STR("a"), &without_a, 0, &s, &f->err) &&
+                s.n == 0);
+}
+
+static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
+{
+    struct fixture *f = *state;
+    struct matcher m[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
+                           { .op = MATCH_NE, .name = STR("b"), .value = STR_EMPTY } };
+    const struct matchers sets[] = { { m, 1 }, { m + 1, 1 } };
+    static const struct {
+        const char *series;
+        int64_t t;
+    } given[] = { { "b1", 5 }, { "a1", 1 }, { "a1", 2 }, { "a1", 5 },
+                  { "a1", 6 }, { "a2", 3 }, { "b2", 6 } };
+    struct exemplar_series *v;
+    struct series_metadata about;
+    size_t n;
+    for (size_t i = 0; i < ARRAY_LEN(given); i++) {
+        put(f, given[i].series, given[i].t, 0);
+        assert_int_equal(append_exemplar(f->a, append_find(f->a, labels(f, given[i].series)),
+                                         &(struct exemplar){ .t = given[i].t }),
+                         APPEND_OK);
+    }
+    assert_true(querier_exemplars(cut(f, 2, 5), sets, ARRAY_LEN(sets), &v, &n, &f->err));
+    assert_true(n == 2 && labels_eq(v[0].labels, *labels(f, "a1")) &&
+                labels_eq(v[1].labels, *labels(f, "b1")));
+    assert_true(v[0].n == 2 && v[0].v[0].t == 2 && v[0].v[1].t == 5 && v[1].n == 1);
+    assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a1"), &about));
+    assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
+}
+
+static void what_is_kept_is_a_copy(void **state)
+{
+    struct fixture *f = *state;
+    char text[] = "abc";
+    struct label trace = { STR("t"), { text, 3 } };
+    struct exemplar_series *with;
+    struct series_metadata about;
+    size_t n;
+    series_ref ref = 0;
+    put(f, "a1", 1, 1);
+    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1,
+                                      &(struct int_histogram){ .hint = RESET_GAUGE }, NULL),
+                     APPEND_OK);
+    assert_int_equal(append_exemplar(f->a, ref, &(struct exemplar){ { &trace, 1 }, 7, 1, true }),
+                     APPEND_OK);
+    assert_int_equal(
+        append_metadata(f->a, ref,
+                        &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }),
+        APPEND_OK);
+    next_batch(f, true);
+    text[0] = 'x';
+    assert_string_equal(read_all(f, 1, 1, 0), "a1 1@1, a2 h3@1");
+    assert_true(querier_exemplars(cut(f, 1, 1), &(struct matchers){ 0 }, 1, &with, &n, &f->err));
+    assert_true(n == 1 && with->v->value == 7 && str_eq(with->v->labels.v->value, STR("abc")));
+    assert_true(querier_metadata(cut(f, 1, 1), *labels(f, "a2"), &about));
+    assert_true(about.type == SERIES_GAUGE && str_eq(about.unit, STR("a")) &&
+                str_eq(about.help, STR("ab")));
+}
+
+static void labels_do_not_run_into_each_other(void **state)
+{
+    struct fixture *f = *state;
+    const struct label v[] = { { STR("a"), STR("b") },  { STR("cd"), STR("e") },
+                               { STR("a"), STR("bc") }, { STR("d"), STR("e") },
+                               { STR("ab"), STR("c") }, { STR("d"), STR("e") } };
+    for (size_t i = 0; i < ARRAY_LEN(v) / 2; i++) {
+        series_ref ref = 0;
+        assert_int_equal(append_sample(f->a, &ref, &(struct labels){ v + 2 * i, 2 }, 0, 0),
+                         APPEND_OK);
+        assert_int_equal(ref, i + 1);
+    }
+}
+
+static void ranges_are_closed_and_a_stale_histogram_ends_a_run(void **state)
+{
+    struct fixture *f = *state;
+    int64_t t = 0;
+    put(f, "a1", 2, 1), put(f, "a2", 3, 1);
+    for (int64_t at = 2; at <= 4; at++)
+        put_histogram(f, "a3", at, (struct float_histogram){ .sum = at == 3 ? stale_nan() : 0 });
+    next_batch(f, true);
+    assert_true(storage_start_time(f->st, &t) && t == 2);
+    assert_string_equal(read_all(f, 2, 2, 0), "a1 1@2, a3 h0@2");
+    assert_string_equal(read_all(f, 4, 9, 0), "a3 h0@4");
+    assert_string_equal(read_all(f, 0, 1, 0), "");
+}
+
+#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_series_has_one_sample_a_time_in_order),
+        CLAIM(a_reference_stands_for_the_labels),
+        CLAIM(after_a_rollback_a_series_goes_on_from_what_was_committed),
+        CLAIM(a_histogram_is_no_reset_only_where_it_goes_on_from_the_last),
+        CLAIM(series_and_labels_are_sorted_and_limited),
+        CLAIM(exemplars_are_those_of_the_range_and_of_any_set),
+        CLAIM(what_is_kept_is_a_copy),
+        CLAIM(labels_do_not_run_into_each_other),
+        CLAIM(ranges_are_closed_and_a_stale_histogram_ends_a_run),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

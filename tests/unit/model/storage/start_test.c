@@ -1,0 +1,86 @@
+/* The zero that stands for the start of a counter. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "model/storage/start.h"
+
+static struct buf told;
+
+static enum append_status tell_sample(struct appender *a, series_ref *ref, const struct labels *ls,
+                                      int64_t t, double v)
+{
+    assert_true(a->options.discard_out_of_order && a->options.may_be_refused && *ref == 7 &&
+                ls->n == 0);
+    buf_printf(&told, "%g@%d", v, (int)t);
+    return APPEND_OUT_OF_ORDER;
+}
+
+static enum append_status tell_histogram(struct appender *a, series_ref *ref,
+                                         const struct labels *ls, int64_t t,
+                                         const struct int_histogram *h,
+                                         const struct float_histogram *fh)
+{
+    assert_true(!h != !fh && (h ? h->hint : fh->hint) == RESET_YES);
+    if (h)
+        buf_printf(&told, "int %d %g %zu:%g ", h->schema, h->zero_threshold, h->custom_values_count,
+                   h->custom_values[0]);
+    else
+        buf_printf(&told, "float %d %g %zu:%g ", fh->schema, fh->zero_threshold,
+                   fh->custom_values_count, fh->custom_values[0]);
+    return tell_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
+}
+
+static void a_known_start_before_the_sample_is_a_zero_of_its_kind(void **state)
+{
+    static const struct appender_ops ops = { .sample = tell_sample, .histogram = tell_histogram };
+    static const double bound = 5;
+    static const struct int_histogram h = { .schema = 2,
+                                            .zero_threshold = 0.5,
+                                            .count = 3,
+                                            .sum = 4,
+                                            .custom_values = &bound,
+                                            .custom_values_count = 1 };
+    static const struct float_histogram fh = { .schema = 3,
+                                               .zero_threshold = 0.25,
+                                               .count = 3,
+                                               .sum = 4,
+                                               .custom_values = &bound,
+                                               .custom_values_count = 1 };
+    static const struct {
+        int64_t start;
+        const struct int_histogram *h;
+        const struct float_histogram *fh;
+        const char *told;
+    } rows[] = {
+        { 0, NULL, NULL, "" },
+        { 10, NULL, NULL, "" },
+        { 11, &h, NULL, "" },
+        { 9, NULL, NULL, "0@9" },
+        { 1, NULL, NULL, "0@1" },
+        { -1, NULL, NULL, "0@-1" },
+        { 9, &h, NULL, "int 2 0.5 1:5 0@9" },
+        { 9, NULL, &fh, "float 3 0.25 1:5 0@9" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct appender a = { .ops = &ops, .options.is_vital = true };
+        append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, 10, rows[i].h,
+                     rows[i].fh);
+        assert_string_equal(buf_view(&told).p, rows[i].told);
+        assert_true(a.options.is_vital && !a.options.discard_out_of_order &&
+                    !a.options.may_be_refused);
+        buf_deinit(&told);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_known_start_before_the_sample_is_a_zero_of_its_kind),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

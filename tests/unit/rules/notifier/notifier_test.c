@@ -1,0 +1,147 @@
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/rng.h"
+#include "rules/notifier/notifier.h"
+
+static struct labels pairs(struct arena *a, const char *const *texts)
+{
+    size_t n = 0;
+    struct label *v = arena_alloc_array(a, 8, sizeof *v);
+    for (; texts[2 * n]; n++)
+        v[n] = (struct label){ str_c(texts[2 * n]), str_c(texts[2 * n + 1]) };
+    return labels_normalize(v, n);
+}
+#define PAIRS(a, ...) pairs((a), (const char *const[]){ __VA_ARGS__, NULL, NULL })
+
+static void external_labels_are_added_and_the_replica_dropped(void **state)
+{
+    struct arena a;
+    struct err err;
+    struct relabel_rule drop = { .regex_text = STR("replica"),
+                                 .has_regex = true,
+                                 .action_text = STR("labeldrop"),
+                                 .has_action = true };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(relabel_rule_prepare(&drop, NAMES_UTF8, &err));
+    const struct alert_spec alert = { .labels = PAIRS(&a, "alertname", "X", "zone", "own") };
+    struct alert_spec out[1];
+    struct labels external = PAIRS(&a, "replica", "r1", "zone", "z", "cluster", "c");
+    assert_int_equal(forward_relabel(&drop, 1, external, &a, &alert, 1, out), 1);
+    assert_true(
+        labels_eq(out[0].labels, PAIRS(&a, "alertname", "X", "zone", "own", "cluster", "c")));
+    relabel_rule_deinit(&drop);
+    arena_deinit(&a);
+}
+
+static struct forward_text *text(const char *name)
+{
+    const struct label l = { STR("alertname"), str_c(name) };
+    return forward_text_new(&(struct alert_spec){
+        .labels = { &l, 1 }, .starts_at = { 1, 5000000 }, .ends_at = { 2, 0 } });
+}
+
+static void a_full_queue_drops_the_oldest(void **state)
+{
+    struct forward_queue q = { .capacity = 3 };
+    struct forward_text *t[5];
+    struct buf body = { 0 };
+    static const char *const names[] = { "a", "b", "c", "d", "e" };
+    (void)state;
+    for (size_t i = 0; i < 5; i++)
+        t[i] = text(names[i]);
+    assert_int_equal(forward_queue_add(&q, t, 2), 0);
+    assert_int_equal(forward_queue_add(&q, t + 2, 2), 1);
+    assert_int_equal(forward_queue_take(&q, 1, &body), 1);
+    assert_string_equal(
+        body.p,
+        "[{\"endsAt\":\"1970-01-01T00:00:02.000Z\",\"startsAt\":\"1970-01-01T00:00:01.005Z\","
+        "\"labels\":{\"alertname\":\"b\"}}]");
+    assert_int_equal(forward_queue_add(&q, t, 5), 4); /* two that waited, and two that never will */
+    assert_int_equal(q.n, 3);
+    forward_queue_deinit(&q);
+    for (size_t i = 0; i < 5; i++)
+        forward_text_release(t[i]);
+    buf_deinit(&body);
+}
+
+static void places_are_urls_each_once(void **state)
+{
+    struct arena a;
+    struct err err = { 0 };
+    struct forward_places places;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct labels targets[] = { PAIRS(&a, "__address__", "h1:9093"),
+                                      PAIRS(&a, "__address__", "h2:9093"),
+                                      PAIRS(&a, "__address__", "h1:9093") };
+    const struct target_group group = { .source = STR("0"),
+                                        .targets = targets,
+                                        .targets_count = 3,
+                                        .labels = PAIRS(&a, "__scheme__", "https") };
+    const struct alertmanager_config c = { .scheme = STR("http"),
+                                           .path_prefix = STR("/x/"),
+                                           .api_version = STR("v2") };
+    const struct target_group *made = target_group_new(&group);
+    const struct target_set *set = target_set_new(&made, 1);
+    forward_places(&c, set, &a, &places, &err);
+    assert_int_equal(places.urls_count, 2);
+    assert_true(str_eq(places.urls[0], STR("https://h1:9093/x/api/v2/alerts")));
+    target_set_release(set);
+    target_group_release(made);
+    arena_deinit(&a);
+}
+
+static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
+{
+    enum { TEXTS = 26 };
+    struct forward_text *t[2 * TEXTS];
+    struct buf body = { 0 }, want = { 0 };
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, 1);
+    for (size_t i = 0; i < TEXTS; i++)
+        t[i] = t[TEXTS + i] = text((char[]){ (char)('a' + i), 0 });
+    for (size_t capacity = 1; capacity < 40; capacity += 3) {
+        struct forward_queue q = { .capacity = capacity };
+        size_t oldest = 0, next = 0; /* numbers of texts, which come in turn */
+        for (size_t step = 0; step < 60; step++) {
+            const size_t added = rng_u64(&rng) % (2 + step / 3), most = rng_u64(&rng) % 5;
+            const size_t dropped =
+                next + added - oldest > capacity ? next + added - oldest - capacity : 0;
+            assert_int_equal(forward_queue_add(&q, t + next % TEXTS, added), dropped);
+            next += added;
+            oldest += dropped;
+            const size_t taken = next - oldest < most ? next - oldest : most;
+            buf_reset(&body);
+            buf_reset(&want);
+            for (size_t i = 0; i < taken; i++, oldest++)
+                buf_printf(&want, "%c%.*s", i ? ',' : '[', (int)t[oldest % TEXTS]->n,
+                           t[oldest % TEXTS]->p);
+            buf_c(&want, taken ? "]" : "[]");
+            assert_int_equal(forward_queue_take(&q, most, &body), taken);
+            assert_string_equal(body.p, want.p);
+        }
+        forward_queue_deinit(&q);
+        assert_true(q.capacity == capacity && q.v == NULL);
+    }
+    for (size_t i = 0; i < TEXTS; i++)
+        forward_text_release(t[i]);
+    buf_deinit(&body);
+    buf_deinit(&want);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(external_labels_are_added_and_the_replica_dropped),
+        cmocka_unit_test(a_full_queue_drops_the_oldest),
+        cmocka_unit_test(places_are_urls_each_once),
+        cmocka_unit_test(a_queue_keeps_its_order_while_it_wraps_and_grows),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

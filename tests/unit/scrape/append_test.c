@@ -1,0 +1,452 @@
+#include "scrape/append_int.h"
+
+#include "base/mem.h"
+#include "base/stopwatch.h"
+#include "lib/alloc_count.h"
+#include "model/sample.h"
+
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+/* ---- a store that writes down what it is given ---- */
+
+enum { SERIES_MAX = 4096 };
+struct log_appender {
+    struct appender base;
+    struct str names[SERIES_MAX]; /* by reference - 1 */
+    size_t n;
+    struct buf text; /* "{...} 1@t\n" */
+    bool quiet;
+    bool forgets; /* references without labels are unknown */
+    uint64_t samples;
+};
+
+static series_ref ref_of(struct log_appender *l, const struct labels *ls)
+{
+    struct buf name = { 0 };
+    labels_write_prometheus(&name, *ls);
+    size_t i = 0;
+    while (i < l->n && !str_eq(l->names[i], buf_view(&name)))
+        i++;
+    if (i == l->n) {
+        assert_true(l->n < SERIES_MAX);
+        l->names[l->n++] = str_of(mem_dup(name.p, name.n), name.n);
+    }
+    buf_deinit(&name);
+    return i + 1;
+}
+
+static enum append_status log_sample(struct appender *a, series_ref *ref, const struct labels *ls,
+                                     int64_t t, double v)
+{
+    struct log_appender *l = container_of(a, struct log_appender, base);
+    if (*ref == 0 || l->forgets) {
+        if (!ls)
+            return APPEND_UNKNOWN_SERIES;
+        *ref = ref_of(l, ls);
+    }
+    l->samples++;
+    if (l->quiet)
+        return APPEND_OK;
+    buf_str(&l->text, l->names[*ref - 1]);
+    if (is_stale_nan(v))
+        buf_printf(&l->text, " ended@%lld\n", (long long)t);
+    else
+        buf_printf(&l->text, " %g@%lld\n", v, (long long)t);
+    return APPEND_OK;
+}
+
+static const struct appender_ops log_ops = { .sample = log_sample };
+
+/* ---- a target ---- */
+
+struct world {
+    struct log_appender store;
+    struct scrape_config config;
+    struct label job;
+    struct intake_rules rules;
+    struct scrape_cache cache;
+    struct scrape_stats stats;
+    struct intake intake;
+    wall_ms t;
+    struct err err;
+};
+
+static int set_up(void **state)
+{
+    struct world *w = MEM_NEW(struct world);
+    w->store.base.ops = &log_ops;
+    w->config.honor_timestamps = true;
+    w->job = (struct label){ STR("job"), STR("j") };
+    w->rules =
+        (struct intake_rules){ .config = &w->config, .target = { &w->job, 1 }, .schema_max = 8 };
+    cache_init(&w->cache);
+    intake_init(&w->intake, 7);
+    *state = w;
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    struct world *w = *state;
+    for (size_t i = 0; i < w->store.n; i++)
+        mem_free((void *)(uintptr_t)w->store.names[i].p);
+    buf_deinit(&w->store.text);
+    cache_deinit(&w->cache);
+    intake_deinit(&w->intake);
+    mem_free(w);
+    return 0;
+}
+
+/* One scrape as the edge does it; an empty body: none came. False: it failed. */
+static bool scrape_text(struct world *w, struct str body)
+{
+    struct intake_page page = { .rules = &w->rules,
+                                .cache = &w->cache,
+                                .appender = &w->store.base,
+                                .stats = &w->stats,
+                                .syntax = EXPFMT_SYNTAX_TEXT,
+                                .body = body,
+                                .t = ++w->t,
+                                .t_max = 1000000 };
+    enum intake_state state = INTAKE_MORE;
+    buf_reset(&w->store.text);
+    w->err.code = ERR_NONE;
+    if (body.n) {
+        intake_begin(&w->intake, &page);
+        while (state == INTAKE_MORE)
+            state = intake_go_on(&w->intake, 3, &w->err);
+    }
+    if (state == INTAKE_DONE)
+        return true;
+    buf_reset(&w->store.text); /* rolled back */
+    intake_nothing(&w->intake, &page);
+    return false;
+}
+
+static bool scrape(struct world *w, const char *body)
+{
+    return scrape_text(w, str_c(body));
+}
+
+static void expect(struct world *w, const char *log)
+{
+    buf_byte(&w->store.text, '\0');
+    assert_string_equal(w->store.text.p, log);
+}
+
+/* ---- claims ---- */
+
+static void series_get_the_targets_labels(void **state)
+{
+    struct world *w = *state;
+    assert_true(scrape(w, "a{x=\"1\"} 2\nb{job=\"theirs\"} 3 500\n"));
+    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", "
+              "job=\"j\"} 3@500\n");
+}
+
+static void what_is_missing_has_ended(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a 1\nb 1\nc 1\n");
+    assert_int_equal(w->intake.counts.added, 3);
+    scrape(w, "a 2\nc 2\n");
+    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", "
+              "job=\"j\"} ended@2\n");
+    scrape(w, "a 3\nc 3\n");
+    expect(w, "{__name__=\"a\", job=\"j\"} 3@3\n{__name__=\"c\", job=\"j\"} 3@3\n");
+    scrape(w, "c 4\na 4\n");
+    expect(w, "{__name__=\"c\", job=\"j\"} 4@4\n{__name__=\"a\", job=\"j\"} 4@4\n");
+    assert_int_equal(w->intake.counts.added, 0);
+    scrape(w, "c 5\n");
+    expect(w, "{__name__=\"c\", job=\"j\"} 5@5\n{__name__=\"a\", job=\"j\"} ended@5\n");
+}
+
+static void a_failed_scrape_ends_everything_once(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a 1\nb 1\n");
+    assert_false(scrape(w, ""));
+    expect(w, "{__name__=\"a\", job=\"j\"} ended@2\n{__name__=\"b\", job=\"j\"} ended@2\n");
+    assert_false(scrape(w, ""));
+    expect(w, "");
+    assert_true(scrape(w, "a 4\nb 4\n"));
+    assert_int_equal(w->intake.counts.added, 0); /* they were known */
+}
+
+/* What 3.14 was seen to do: lines before the one that fails the page get no mark. */
+static void a_broken_page_marks_what_it_did_not_reach(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a 1\nb 1\nc 1\n");
+    assert_false(scrape(w, "a 2\nb two\nc 2\n"));
+    expect(w, "{__name__=\"b\", job=\"j\"} ended@2\n{__name__=\"c\", job=\"j\"} ended@2\n");
+    assert_string_equal(
+        w->err.text,
+        "strconv.ParseFloat: parsing \"two\": invalid syntax while parsing: \"b two\"");
+    assert_false(scrape(w, ""));
+    expect(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
+}
+
+static void one_series_under_two_texts_ends_with_the_last(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a{x=\"1\",y=\"2\"} 1\n");
+    scrape(w, "a{y=\"2\",x=\"1\"} 2\n");
+    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} 2@2\n");
+    scrape(w, "b 3\n");
+    expect(
+        w,
+        "{__name__=\"b\", job=\"j\"} 3@3\n{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} ended@3\n");
+}
+
+static void a_repeated_line_counts_once(void **state)
+{
+    struct world *w = *state;
+    for (int i = 0; i < 3; i++) {
+        scrape(w, "a 1\na 2\nb 3\na 4\n");
+        assert_int_equal(w->intake.counts.scraped, 4);
+        assert_int_equal(w->intake.counts.kept, 4);
+        assert_int_equal(w->intake.counts.duplicates, 2);
+        assert_int_equal(w->intake.counts.added, i ? 0 : 2);
+    }
+    expect(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
+    scrape(
+        w,
+        "a 1 10\na 2 11\n"); /* with times of their own they are no duplicates, and their ends are nobody's business */
+    expect(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} "
+              "2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
+              "{__name__=\"b\", job=\"j\"} ended@4\n");
+    scrape(w, "b 1\n");
+    expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
+}
+
+static void a_series_that_the_store_forgot_is_found_again(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a{x=\"y\"} 1\n");
+    w->store.forgets = true;
+    assert_true(scrape(w, "a{x=\"y\"} 2\n"));
+    expect(w, "{__name__=\"a\", job=\"j\", x=\"y\"} 2@2\n");
+}
+
+static void the_sample_limit_fails_the_page_after_its_end(void **state)
+{
+    struct world *w = *state;
+    w->config.limits.samples = 2;
+    assert_true(scrape(w, "a 1\nb 1\n"));
+    assert_false(scrape(w, "a 2\nb 2\nc 2\nd 2\n"));
+    assert_string_equal(w->err.text, "sample limit exceeded");
+    assert_int_equal(w->intake.counts.scraped, 4);
+    assert_int_equal(counter_get(&w->stats.exceeded_samples), 1);
+}
+
+static void a_target_that_explodes_keeps_what_it_had(void **state)
+{
+    struct world *w = *state;
+    w->config.limits.series = 2;
+    assert_true(scrape(w, "a 1\nb 1\n"));
+    assert_true(scrape(w, "c 2\na 2\nd 2\nb 2\n"));
+    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} 2@2\n");
+    assert_int_equal(w->intake.counts.left_out, 2);
+    assert_true(scrape(w, "a 3\n"));
+    assert_true(scrape(w, "a 4\nd 4\n")); /* there is a place again */
+    expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n{__name__=\"d\", job=\"j\"} 4@4\n");
+}
+
+static void metadata_outlives_its_line_by_ten_pages(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
+    scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
+    assert_int_equal(w->cache.families_by_name.count, 1);
+    for (int i = 0; i < 10; i++)
+        scrape(w, "b 1\n");
+    assert_int_equal(w->cache.families_by_name.count, 1);
+    scrape(w, "b 1\n");
+    assert_int_equal(w->cache.families_by_name.count, 0);
+}
+
+/* Looking through all places for each of them takes minutes. */
+static void many_families_find_their_places_at_once_and_leave_them_to_others(void **state)
+{
+    enum { MANY = 200000 };
+    struct world *w = *state;
+    struct buf page = { 0 };
+    const struct stopwatch watch = stopwatch_start();
+    for (int i = 0; i < MANY; i++)
+        buf_printf(&page, "# TYPE m%d gauge\n", i);
+    assert_true(scrape_text(w, buf_view(&page)));
+    assert_true(stopwatch_seconds(watch) < 20);
+    for (int i = 0; i <= FAMILY_ROUNDS; i++)
+        scrape(w, "# TYPE m1 gauge\n");
+    scrape(w, "# TYPE m1 gauge\n# TYPE a gauge\n# TYPE b gauge\n");
+    assert_int_equal(w->cache.families_by_name.count, 3);
+    assert_int_equal(w->cache.families_count, MANY);
+    buf_deinit(&page);
+}
+
+static void types_are_known_on_pages_that_repeat(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
+    scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_bucket{le=\"2\"} 1\n");
+    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", "
+              "job=\"j\", le=\"2.0\"} 1@2\n");
+}
+
+static void a_page_like_the_last_one_allocates_nothing(void **state)
+{
+    struct world *w = *state;
+    struct buf pages[2] = { { 0 }, { 0 } };
+    for (int k = 0; k < 2; k++) {
+        for (int i = 0; i < 2000; i++) {
+            if (i % 20 == 0)
+                buf_printf(&pages[k], "# HELP m%d Some help.\n# TYPE m%d gauge\n", i / 20, i / 20);
+            buf_printf(&pages[k], "m%d{handler=\"/api/v1/x\",code=\"%d\"} %d.%d\n", i / 20, i % 20,
+                       i * (k + 1), k);
+        }
+    }
+    w->store.quiet = true;
+    for (int i = 0; i < 4; i++)
+        assert_true(scrape_text(w, buf_view(&pages[i % 2])));
+    uint64_t before = alloc_count();
+    for (int i = 0; i < 10; i++)
+        scrape_text(w, buf_view(&pages[i % 2]));
+    assert_int_equal(alloc_count() - before, 0);
+    assert_int_equal(w->store.samples, 14 * 2000);
+    buf_deinit(&pages[0]);
+    buf_deinit(&pages[1]);
+}
+
+static enum intake_state read_some(struct world *w, enum expfmt_syntax syntax, struct str body,
+                                   size_t lines)
+{
+    intake_begin(&w->intake, &(struct intake_page){ &w->rules, &w->cache, &w->store.base, &w->stats,
+                                                    syntax, body, ++w->t, 1000000 });
+    return intake_go_on(&w->intake, lines, &w->err);
+}
+
+#define ROOM "# enough room behind the last sample for it to be read by the short way\n"
+
+static void a_page_is_read_so_many_lines_at_a_time(void **state)
+{
+    struct world *w = *state;
+    for (int page = 0; page < 2; page++) {
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3),
+                         INTAKE_MORE);
+        assert_int_equal(w->intake.counts.scraped, 3);
+        assert_int_equal(intake_go_on(&w->intake, 3, &w->err), INTAKE_MORE);
+        assert_true(w->intake.counts.kept == 5 && !w->store.base.options.may_be_refused);
+        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+        assert_int_equal(w->intake.walk.differs, page == 0);
+    }
+}
+
+static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
+{
+    struct world *w = *state;
+    static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
+    for (uint64_t limit = 4; limit > 0; limit--) {
+        w->config.limits.samples = 0;
+        assert_true(scrape(w, page) && w->intake.counts.duplicates == 1);
+        w->config.limits.samples = limit;
+        w->store.samples = 0;
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99),
+                         limit == 4 ? INTAKE_DONE : INTAKE_FAILED);
+        assert_int_equal(w->store.samples, limit);
+        if (limit < 4)
+            scrape(w, "");
+    }
+}
+
+static void comments_that_move_keep_their_families_and_types(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
+    for (int i = 0; i <= FAMILY_ROUNDS + 1; i++) {
+        assert_true(scrape(w, "# HELP g text\n# any\n# TYPE h histogram\n# unended"));
+        assert_true(w->cache.n == 3 && w->intake.walk.differs == (i == 0));
+    }
+    scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
+    assert_int_equal(w->cache.families_by_name.count, 2);
+    assert_true(w->cache.v[0].ref == 2 && w->cache.v[1].ref == 0 && w->cache.v[2].ref == 1 &&
+                w->cache.v[0].type == 0);
+    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
+}
+
+static void lines_that_are_expected_are_not_taken_apart_again(void **state)
+{
+    struct world *w = *state;
+    for (int page = 0; page < 2; page++) {
+        assert_int_equal(
+            read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2),
+            INTAKE_MORE);
+        assert_int_equal(w->intake.parser.type, EXPFMT_SUMMARY);
+        assert_int_equal(w->intake.parser.family.n, page == 0);
+        assert_int_equal(w->intake.parser.spans_known, page == 0);
+        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+    }
+}
+
+static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **state)
+{
+    struct world *w = *state;
+    struct relabel_rule rule = { .has_regex = true,
+                                 .regex_text = STR(".*"),
+                                 .has_action = true,
+                                 .action_text = STR("labeldrop") };
+    struct buf page = { 0 };
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &w->err));
+    w->config.metric_relabel = &rule;
+    w->config.metric_relabel_count = 1;
+    scrape(w, "# old\n# any\na 1\nb 1\n");
+    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 &&
+                !w->intake.walk.differs);
+    buf_c(&page, "# any\nb 1\n");
+    for (int i = 0; i < 1005; i++)
+        buf_printf(&page, "m%d 1\n", i);
+    buf_c(&page, "broken\n");
+    assert_false(scrape_text(w, buf_view(&page)));
+    assert_true(counter_get(&w->stats.cache_flushed) == 1 && w->cache.n == 2 + 1005);
+    buf_deinit(&page);
+    relabel_rule_deinit(&rule);
+}
+
+static void memory_is_that_of_one_series(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a 1\n");
+    const size_t bytes = w->intake.memory.used_bytes;
+    scrape(w, "b 1\nc 1\n");
+    assert_int_equal(w->intake.memory.used_bytes, bytes);
+}
+
+#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(series_get_the_targets_labels),
+        CLAIM(what_is_missing_has_ended),
+        CLAIM(a_failed_scrape_ends_everything_once),
+        CLAIM(a_broken_page_marks_what_it_did_not_reach),
+        CLAIM(one_series_under_two_texts_ends_with_the_last),
+        CLAIM(a_repeated_line_counts_once),
+        CLAIM(a_series_that_the_store_forgot_is_found_again),
+        CLAIM(the_sample_limit_fails_the_page_after_its_end),
+        CLAIM(a_target_that_explodes_keeps_what_it_had),
+        CLAIM(metadata_outlives_its_line_by_ten_pages),
+        CLAIM(many_families_find_their_places_at_once_and_leave_them_to_others),
+        CLAIM(types_are_known_on_pages_that_repeat),
+        CLAIM(a_page_like_the_last_one_allocates_nothing),
+        CLAIM(a_page_is_read_so_many_lines_at_a_time),
+        CLAIM(steady_lines_count_towards_the_limit_and_do_not_end),
+        CLAIM(comments_that_move_keep_their_families_and_types),
+        CLAIM(lines_that_are_expected_are_not_taken_apart_again),
+        CLAIM(a_dropped_line_is_no_series_and_stays_known_through_a_flush),
+        CLAIM(memory_is_that_of_one_series),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

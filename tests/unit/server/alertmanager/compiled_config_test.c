@@ -1,0 +1,88 @@
+/* From a configuration to what runs, and how long it lives. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "server/alertmanager/compiled_config.h"
+
+#include "io/os/fs_posix.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#define TWO_RECEIVERS                                                                              \
+    "receivers: [{name: a, webhook_configs: [{url: http://h/1}, {url: http://h/2, send_resolved: " \
+    "false}]},"                                                                                    \
+    " {name: spare, webhook_configs: [{url: http://h/3}]}]\n"
+
+static struct generation *build(struct str text, struct err *err)
+{
+    const struct config_options options = { .fs = fs_posix() };
+    const struct generation_options o = { .external_url = STR("http://self"), .fs = fs_posix() };
+    struct config *c = NULL;
+    assert_true(config_load(text, &options, &c, NULL, err));
+    return generation_new(c, &o, err);
+}
+
+static void only_receivers_that_a_route_names_are_built(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    struct generation *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS
+                                     "inhibit_rules: [{name: r, source_matchers: "
+                                     "[a=1], target_matchers: [b=2], equal: [c]}]\n"),
+                                 &err);
+    assert_non_null(g);
+    assert_int_equal(g->receivers.n, 1);
+    assert_int_equal(g->receivers.v[0].n, 2);
+    const struct notify_receiver *a = &g->receivers.v[0];
+    assert_true(a->v[0].send_resolved && !a->v[1].send_resolved);
+    assert_int_equal(a->v[1].idx, 1);
+    assert_true(str_eq(g->receivers.external_url, STR("http://self")));
+    assert_int_equal(g->dispatch.rules_count, 1);
+    assert_true(str_eq(g->dispatch.rules[0].name, STR("r")) &&
+                str_eq(g->dispatch.rules[0].equal[0], STR("c")));
+    generation_release(g);
+}
+
+static void an_attempt_keeps_its_generation(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    struct generation *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS), &err);
+    struct notify_receivers *held = notify_receivers_retain(&g->receivers);
+    generation_release(g); /* a reload */
+    assert_ptr_equal(generation_of(held), g);
+    assert_true(str_eq(held->v[0].name, STR("a")));
+    notify_receivers_release(held);
+}
+
+static void a_bad_template_is_an_error_that_names_the_file(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    char path[] = "/tmp/generation_test.XXXXXX";
+    int fd = mkstemp(path);
+    assert_true(fd >= 0);
+    assert_int_equal(write(fd, "{{ nothing }}", 13), 13);
+    close(fd);
+    struct buf text = { 0 };
+    buf_printf(&text, "route: {receiver: a}\n" TWO_RECEIVERS "templates: ['%s']\n", path);
+    assert_null(build(buf_view(&text), &err));
+    assert_true(str_starts(err_text(&err), STR("failed to parse templates: ")));
+    assert_true(str_contains(err_text(&err), STR("generation_test.")));
+    buf_deinit(&text);
+    unlink(path);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_receivers_that_a_route_names_are_built),
+        cmocka_unit_test(an_attempt_keeps_its_generation),
+        cmocka_unit_test(a_bad_template_is_an_error_that_names_the_file),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

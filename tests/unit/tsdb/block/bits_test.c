@@ -1,0 +1,112 @@
+/* Fields of variable width, bit by bit, at both ends of each class. */
+#include "tsdb/block/chunkenc/bits_int.h"
+
+#include "unit/tsdb/block/fixture.h"
+
+/* A one behind what was written shows where that ends. */
+static struct bit_reader expect_written(struct bit_writer *x, const char *bits)
+{
+    const struct str wanted = bits_of(text_of("%s 1", bits).p);
+    bit_writer_put(x, 1, 1);
+    assert_bytes(str_of((const char *)x->p, (x->bits + 7) / 8), wanted);
+    mem_free(x->p);
+    return (struct bit_reader){ .p = (const uint8_t *)wanted.p, .bytes = wanted.n };
+}
+
+static const struct {
+    const char *prefix;
+    unsigned width;
+} classes[] = {
+    { "0", 0 },       { "10", 3 },       { "110", 6 },       { "1110", 9 },      { "11110", 12 },
+    { "111110", 18 }, { "1111110", 25 }, { "11111110", 56 }, { "11111111", 64 },
+};
+
+static const char *in_class(size_t k, int64_t v)
+{
+    return text_of("%s %u:%lld", classes[k].prefix, classes[k].width, (long long)v).p;
+}
+
+static void expect_signed(int64_t v, size_t k)
+{
+    struct bit_writer x = { 0 };
+    bit_writer_varbit_int(&x, v);
+    struct bit_reader r = expect_written(&x, in_class(k, v));
+    assert_int_equal(bit_reader_varbit_int(&r), v);
+}
+
+static void expect_unsigned(uint64_t v, size_t k)
+{
+    struct bit_writer x = { 0 };
+    bit_writer_varbit_uint(&x, v);
+    struct bit_reader r = expect_written(&x, in_class(k, (int64_t)v));
+    assert_int_equal(bit_reader_varbit_uint(&r), v);
+}
+
+static void a_number_takes_the_smallest_class_that_holds_it(void **state)
+{
+    (void)state;
+    expect_signed(0, 0);
+    expect_signed(1, 1);
+    expect_signed(INT64_MIN, 8);
+    expect_unsigned(0, 0);
+    expect_unsigned(1, 1);
+    expect_unsigned(UINT64_MAX, 8);
+    for (size_t k = 1; k < 8; k++) {
+        const int64_t half = INT64_C(1) << (classes[k].width - 1);
+        expect_signed(half, k);
+        expect_signed(half + 1, k + 1);
+        expect_signed(1 - half, k);
+        expect_signed(-half, k + 1);
+        expect_unsigned(2 * (uint64_t)half - 1, k);
+        expect_unsigned(2 * (uint64_t)half, k + 1);
+    }
+}
+
+static void a_column_keeps_its_window_while_changes_fit_it(void **state)
+{
+    (void)state;
+    static const struct {
+        uint64_t change;
+        const char *bits;
+    } steps[] = {
+        { 0, "0" },
+        { 0x00f0000000000000, "11 5:8 6:4 1111" },
+        { 0x0090000000000000, "10 1001" },
+        { 0x0020000000000000, "10 0010" },
+        { 0x0110000000000000, "11 5:7 6:5 10001" },
+        { 0x0008000000000000, "11 5:12 6:1 1" },
+        { 0x0000000080000000, "11 5:31 6:2 01" },
+        { 0x0000000000000001, "11 5:31 6:33 33:1" },
+        { 0x8000000000000001, "11 5:0 6:0 1 63:1" },
+        { 0x0000000000000002, "10 64:2" },
+    };
+    struct xor_column out = { .lead = XOR_NO_WINDOW }, in = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        struct bit_writer x = { 0 };
+        const uint64_t v = out.v ^ steps[i].change;
+        xor_column_write(&out, &x, v);
+        struct bit_reader r = expect_written(&x, steps[i].bits);
+        xor_column_read(&in, &r);
+        assert_true(in.v == v && bit_reader_take(&r, 1) == 1 && !r.bad);
+    }
+}
+
+static void a_window_beyond_the_value_is_damage_and_changes_nothing(void **state)
+{
+    (void)state;
+    const struct str bytes = bits_of("11 5:2 6:63 64:-1 64:-1");
+    struct bit_reader r = { .p = (const uint8_t *)bytes.p, .bytes = bytes.n };
+    struct xor_column c = { 5, 1, 2 };
+    xor_column_read(&c, &r);
+    assert_true(r.bad && c.v == 5 && c.lead == 1 && c.trail == 2);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_number_takes_the_smallest_class_that_holds_it),
+        CLAIM(a_column_keeps_its_window_while_changes_fit_it),
+        CLAIM(a_window_beyond_the_value_is_damage_and_changes_nothing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,163 @@
+/* Opening, sharing and changing blocks. */
+#include "unit/tsdb/block/given.h"
+
+#define DIR "d/" ULID("A")
+
+static const char series[] = "a=1: 10=1 20=2|30=3 40=4|60=6; a=2: 20=2";
+
+static bool open_and_release(void)
+{
+    struct block *b = block_open(w.fs, STR(DIR), &w.err);
+    block_release(b);
+    return b;
+}
+
+static void a_block_knows_the_size_of_its_files(void **state)
+{
+    (void)state;
+    struct block *b = given_block('A', series);
+    const size_t size = file(STR(DIR "/index")).n + file(STR(DIR "/meta.json")).n +
+                        file(STR(DIR "/chunks/000001")).n;
+    assert_int_equal(b->size_bytes, size + 9);
+    assert_ptr_equal(block_retain(b), b);
+    block_release(b);
+    assert_true(b->fs == w.fs && w.fs->remove(w.fs, STR(DIR "/tombstones"), &w.err));
+    block_release(b);
+    b = opened('A');
+    assert_int_equal(b->size_bytes, size);
+    block_release(b);
+    tombstones_release(NULL);
+}
+
+static void a_block_that_cannot_be_opened_says_which_and_why(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "tombstones",
+          "open block " ULID("A") ": " DIR "/tombstones: invalid magic number 30ba30" },
+        { "chunks/000001",
+          "open block " ULID("A") ": " DIR "/chunks/000001: invalid magic number 84bd40dd" },
+        { "index", "open block " ULID("A") ": invalid magic number bbaad700" },
+    };
+    block_release(given_block('A', series));
+    assert_true(each_fault_is_told(open_and_release) > 10);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct str path = text_of(DIR "/%s", cases[i][0]);
+        memfs_put(w.disk, path, damaged(file(path), 0));
+        assert_refused(open_and_release(), ERR_CORRUPT, cases[i][1]);
+    }
+    memfs_put(w.disk, STR(DIR "/meta.json"), STR("{}"));
+    assert_refused(open_and_release(), ERR_INVALID,
+                   "read " DIR "/meta.json: unexpected meta file version 0");
+}
+
+static void blocks_are_ordered_as_their_metas(void **state)
+{
+    (void)state;
+    struct block early = { .meta.mint = 1 }, late = { .meta.mint = 2 }, *v[] = { &early, &late };
+    assert_true(block_cmp(&v[0], &v[1]) < 0 && block_cmp(&v[1], &v[0]) > 0);
+}
+
+/* Of the first two series. */
+static const char *deleted(struct block *b)
+{
+    struct shared_tombstones *t = block_tombstones(b);
+    struct buf text = { 0 };
+    for (uint64_t ref = 0; ref < 9; ref++) {
+        const struct intervals *s = tombstones_get(&t->t, ref);
+        for (size_t i = 0; s && i < s->n; i++)
+            buf_printf(&text, "%s%lld..%lld",
+                       i        ? ","
+                       : text.n ? " "
+                                : "",
+                       (long long)s->v[i].mint, (long long)s->v[i].maxt);
+    }
+    tombstones_release(t);
+    return taken(&text);
+}
+
+static void a_deletion_is_cut_to_what_each_series_has_and_is_durable(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *matchers;
+        int64_t mint, maxt;
+        const char *deleted;
+        uint64_t count;
+    } cases[] = {
+        { "", 0, 99, "10..60 20..20", 2 },
+        { "a=2", 0, 99, "20..20", 1 },
+        { "a=3", 0, 99, "", 0 },
+        { "", 0, 9, "", 0 },
+        { "", 0, 10, "10..10", 1 },
+        { "", 21, 29, "", 0 },
+        { "", 35, 45, "35..45", 1 },
+        { "", 60, 99, "60..60", 1 },
+        { "", 61, 99, "", 0 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        empty_folder("d");
+        struct block *b = given_block('A', series);
+        const uint64_t ops = memfs_ops(w.disk);
+        bool changed = !cases[i].count;
+        assert_true(block_delete(b, matchers_of(cases[i].matchers), cases[i].mint, cases[i].maxt,
+                                 &changed, &w.err));
+        assert_true(changed == (cases[i].count > 0) && changed == (memfs_ops(w.disk) > ops));
+        assert_string_equal(deleted(b), cases[i].deleted);
+        block_release(b);
+        memfs_crash(w.disk, NULL);
+        b = opened('A');
+        assert_string_equal(deleted(b), cases[i].deleted);
+        assert_int_equal(b->meta.stats.tombstones, cases[i].count);
+        block_release(b);
+    }
+}
+
+static struct block *block;
+
+static bool delete_more(void)
+{
+    bool changed;
+    assert_string_equal(deleted(block), "10..12");
+    return block_delete(block, matchers_of("a=1"), 30, 32, &changed, &w.err);
+}
+
+static void a_deletion_shows_once_it_is_written_and_not_to_who_already_reads(void **state)
+{
+    (void)state;
+    block = given_block('A', series);
+    delete (block, "a=1", 10, 12);
+    struct shared_tombstones *before = block_tombstones(block);
+    assert_int_equal(each_fault_is_told(delete_more), 2 * 4);
+    assert_string_equal(deleted(block), "10..12,30..32");
+    assert_int_equal(tombstones_count(&before->t), 1);
+    tombstones_release(before);
+    block_release(block);
+}
+
+static void nothing_is_deleted_by_a_damaged_index(void **state)
+{
+    (void)state;
+    struct block *b = with_damage(given_block('A', series), "index", 34);
+    bool changed;
+    assert_refused(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
+                   "index: read series: invalid checksum");
+    b = with_damage(b, "index", b->index.all_at + 9);
+    assert_refused(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
+                   "read postings: index: invalid checksum");
+    assert_string_equal(deleted(b), "");
+    block_release(b);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_block_knows_the_size_of_its_files),
+        CLAIM(a_block_that_cannot_be_opened_says_which_and_why),
+        CLAIM(blocks_are_ordered_as_their_metas),
+        CLAIM(a_deletion_is_cut_to_what_each_series_has_and_is_durable),
+        CLAIM(a_deletion_shows_once_it_is_written_and_not_to_who_already_reads),
+        CLAIM(nothing_is_deleted_by_a_damaged_index),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,96 @@
+/* Chunks of each encoding into columns. */
+#include "unit/tsdb/block/given.h"
+
+#include "tsdb/block/chunkenc/aggr.h"
+#include "tsdb/block/chunkenc/chunk.h"
+
+/* Behind one float and one histogram that were there before, and that stay. */
+static const char *decoded(struct encoded_chunk c, int64_t mint, int64_t maxt)
+{
+    struct columns out = { 0 };
+    columns_push(&out, -1, 9);
+    columns_push_histogram(&out, -1, histogram_of(STR("count=9")));
+    const bool ok = chunk_decode(c.encoding, c.bytes, mint, maxt, &out, &w.err);
+    assert_true(out.t[0] == -1 && out.v[0] == 9 && out.ht[0] == -1 && (ok || out.n + out.hn == 2));
+    const struct columns added = { .t = out.t + 1,
+                                   .v = out.v + 1,
+                                   .n = out.n - 1,
+                                   .ht = out.ht + 1,
+                                   .h = out.h + 1,
+                                   .hn = out.hn - 1 };
+    const char *text = ok ? shown_columns(&added) : w.err.text;
+    columns_deinit(&out);
+    return text;
+}
+
+static const char *samples(const char *kind, int64_t from, int64_t to)
+{
+    struct buf b = { 0 };
+    for (int64_t t = from + from % 2; t <= to; t += 2)
+        buf_printf(&b, "%s%lld=%s%lld", b.n ? " " : "", (long long)t, kind, (long long)t + 100);
+    return taken(&b);
+}
+
+static void any_range_gives_the_samples_within_it(void **state)
+{
+    (void)state;
+    for (int64_t last = 2; last <= 18; last += 2) {
+        const struct encoded_chunk floats = chunk_of(samples("", 2, last)),
+                                   histograms = chunk_of(samples("H", 2, last));
+        for (int64_t mint = 1; mint <= last + 1; mint++) {
+            for (int64_t maxt = mint - 1; maxt <= last + 1; maxt++) {
+                assert_string_equal(decoded(floats, mint, maxt), samples("", mint, maxt));
+                assert_string_equal(decoded(histograms, mint, maxt), samples("F", mint, maxt));
+            }
+        }
+    }
+}
+
+static void encodings_are_told_apart(void **state)
+{
+    (void)state;
+    for (uint8_t e = 0; e < 8; e++) {
+        assert_int_equal(chunk_encoding_known(e), e >= 1 && e <= 6);
+        assert_int_equal(chunk_encoding_is_float(e), e == 1 || e == 4);
+        assert_int_equal(chunk_samples(e, STR("\xc1\x02")), e == 5 || e == 6 ? 0x102 : 0xc102);
+        assert_int_equal(chunk_samples(e, STR("\x01")), 0);
+    }
+    assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00 00")), 7);
+    assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00")), 0);
+}
+
+static void a_damaged_chunk_adds_nothing(void **state)
+{
+    (void)state;
+    static const struct {
+        uint8_t encoding;
+        const char *bits, *says;
+    } cases[] = {
+        { 7, "16:0", "invalid chunk encoding \"<unknown>\" (7)" },
+        { CHUNK_XOR, "", "" },
+        { CHUNK_XOR, "16:1 8:2", "chunk ends inside a sample" },
+        { CHUNK_XOR, "16:2 8:2 f:1 8:0 0", "chunk's times do not ascend" },
+        { CHUNK_XOR, "16:3 8:2 f:1 8:1 0 10 14:-2 0", "chunk's times do not ascend" },
+        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:1 0", "1=1 2=1" },
+        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:0 0", "chunk's times do not ascend" },
+        { CHUNK_XOR2, "16:2 8:0 8:2 f:1", "chunk ends inside a sample" },
+        { CHUNK_HISTOGRAM, "16:1", "histogram chunk: shorter than its header" },
+        { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0",
+          "histogram chunk: ends inside a sample" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding,
+                                                            .bytes = bits_of(cases[i].bits) },
+                                    0, 9),
+                            cases[i].says);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(any_range_gives_the_samples_within_it),
+        CLAIM(encodings_are_told_apart),
+        CLAIM(a_damaged_chunk_adds_nothing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

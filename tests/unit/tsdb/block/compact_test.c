@@ -1,0 +1,279 @@
+/* Blocks merged into one. */
+#include "unit/tsdb/block/given.h"
+
+#include "base/wire/crc.h"
+#include "tsdb/block/compact.h"
+
+#define NAMED "block " ULID("A")
+
+static struct block *blocks[3];
+static size_t blocks_count;
+
+static void given(const char *series)
+{
+    blocks[blocks_count] = given_block((char)('A' + blocks_count), series);
+    blocks_count++;
+}
+
+/* The block of [mint, maxt) that the given ones make, which are gone afterwards. "!" and the error. */
+static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
+{
+    struct block_meta meta = { .ulid = ulid_of('Z'), .mint = mint, .maxt = maxt };
+    bool written = true;
+    const bool ok =
+        compact_blocks_with(w.fs, STR("d"), blocks, blocks_count, &meta, &o, &written, &w.err);
+    struct block *b = written ? opened('Z') : NULL;
+    const char *text = !ok ? text_of("!%s", w.err.text).p : b ? shown_block(b) : "nothing";
+    assert_int_equal(strchr(listing("d"), 'Z') != NULL, written);
+    block_release(b);
+    while (blocks_count)
+        block_release(blocks[--blocks_count]);
+    memset(blocks, 0, sizeof blocks);
+    empty_folder("d");
+    return text;
+}
+
+static const struct compact_options plain;
+
+static void series_of_all_blocks_come_in_order_each_once(void **state)
+{
+    (void)state;
+    static const char *const cases[][4] = {
+        { "a=1: 1=1|2=2", NULL, NULL, "a=1: 1=1|2=2" },
+        { "a=2: 1=1; c=1: 1=1", "a=1: 2=2; b=1: 2=2; d=1: 2=2", NULL,
+          "a=1: 2=2; a=2: 1=1; b=1: 2=2; c=1: 1=1; d=1: 2=2" },
+        { "a=1,b=1: 1=1", "a=1: 2=2; a=1,b=2: 2=2", "a=1: 3=3; a=1,b=1: 3=3",
+          "a=1: 2=2|3=3; a=1,b=1: 1=1|3=3; a=1,b=2: 2=2" },
+        { "a=1: 1=1", "a=1,b=1: 2=2", NULL, "a=1: 1=1; a=1,b=1: 2=2" },
+        { "a=1: 3=1 5=1; b=1: 1=1", "a=1: 1=2 3=2", "a=1: 5=3|7=h1",
+          "a=1: 1=2 3=2 5=1|7=h1; b=1: 1=1" },
+        { "a=1: 1=1 2=1", "a=1: 1=2 2=2", "a=1: 1=1 2=1", "a=1: 1=1 2=1" },
+        { "a=1: 0=1 1=1|9=1 10=1; b=1: 10=1", NULL, NULL, "a=1: 1=1|9=1" },
+        { "a=1: 0=1", "b=1: 10=1", NULL, "nothing" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        for (size_t k = 0; k < 3 && cases[i][k]; k++)
+            given(cases[i][k]);
+        assert_string_equal(merged(1, 10, plain), cases[i][3]);
+    }
+}
+
+static void a_tombstone_counts_for_its_own_block_and_spares_the_reading(void **state)
+{
+    (void)state;
+    given("a=1: 1=1 2=1|3=1 4=1|5=1 6=1|8=1; a=2: 2=1");
+    given("a=1: 4=2");
+    blocks[0] = with_damage(blocks[0], "chunks/000001", 8 + 19 + 3);
+    delete (blocks[0], "", 2, 5);
+    assert_string_equal(merged(0, 10, plain), "a=1: 1=1|4=2|6=1|8=1");
+}
+
+static void a_chunk_that_a_tombstone_cuts_has_to_decode(void **state)
+{
+    (void)state;
+    given("a=1: 1=1 2=1");
+    const struct str path = STR("d/" ULID("A") "/chunks/000001"), old = file(path);
+    char *p = memcpy(arena_alloc(&w.arena, old.n), old.p, old.n);
+    p[9] = 9; /* its encoding, under a checksum that is right */
+    put_be32(p + old.n - 4, crc32c(0, p + 9, old.n - 13));
+    block_release(blocks[0]);
+    memfs_put(w.disk, path, str_of(p, old.n));
+    delete (blocks[0] = opened('A'), "", 2, 2);
+    assert_string_equal(merged(0, 10, plain), "!invalid chunk encoding \"<unknown>\" (9)");
+}
+
+static void who_keeps_all_is_told_of_a_chunk_outside(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "a=1: 1=1 9=1 10=1", "a=1: 1=1 9=1" },
+        { "a=1: 0=1 9=1", "!" NAMED " has a chunk outside of its time" },
+        { "a=1: 1=1 11=1", "!" NAMED " has a chunk outside of its time" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        given(cases[i][0]);
+        assert_string_equal(merged(1, 10, (struct compact_options){ .keeps_all = true }),
+                            cases[i][1]);
+    }
+}
+
+static void second_wins(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
+                        struct raw_samples *out)
+{
+    raw_merge(y, x, a, out);
+}
+
+static bool keep_last(void *left, const struct chunk_list *in, struct chunk_list *out,
+                      struct err *err)
+{
+    return take_few(left, NULL, err) && chunk_list_add(out, &in->v[in->n - 1], err);
+}
+
+static void series_may_be_merged_another_way_and_rewritten(void **state)
+{
+    (void)state;
+    for (size_t n = 1; n <= 2; n++) {
+        given("a=1: 1=1|2=1 3=1; a=2: 1=1|4=1");
+        given("a=1: 3=2");
+        assert_string_equal(merged(0, 10,
+                                   (struct compact_options){ .merge = second_wins,
+                                                             .rewrite = keep_last,
+                                                             .arg = &(size_t){ n } }),
+                            n == 1 ? "!enough" : "a=1: 2=1 3=2; a=2: 4=1");
+    }
+}
+
+static _Atomic bool stop;
+
+static bool compact(void)
+{
+    struct block_meta meta = { .ulid = ulid_of('Z'), .maxt = 10 };
+    bool written;
+    empty_folder("e");
+    return compact_blocks(w.fs, STR("e"), blocks, blocks_count, &meta, &stop, &written, &w.err) &&
+           written;
+}
+
+static void a_merge_ends_at_a_fault_and_when_it_is_told_to(void **state)
+{
+    (void)state;
+    given("a=1: 1=1");
+    assert_true(each_fault_is_told(compact) > 20);
+    stop = true;
+    assert_refused(compact(), ERR_CANCELLED, "compaction was cancelled");
+    assert_string_equal(listing("e"), "");
+    assert_string_equal(merged(0, 10, plain), "a=1: 1=1");
+}
+
+#define CHUNK " 01 02 00 08"
+
+static void indexes_of_both_versions_are_merged_and_none_is_trusted(void **state)
+{
+    (void)state;
+    static const struct {
+        struct index_parts index;
+        const char *wanted;
+    } cases[] = {
+        { { 1, 1, SMALL_SYMBOLS, "01 0f 11" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
+          "b=c: 2=2; b=x: 1=1" },
+        { { 1, 1, SMALL_SYMBOLS, "01 0f 15" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
+          "!" NAMED ": unknown symbol" },
+        { { 1, 1, SMALL_SYMBOLS, "01 0f 09" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
+          "!" NAMED ": unknown symbol" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000001 00000002", "00000001 02 00 00 2c" },
+          "b=c: 2=2; b=y: 1=1" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 04" CHUNK, "00000001 00000002", "00000001 02 00 00 2c" },
+          "!" NAMED ": unknown symbol" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03 01", "00000001 00000002", "00000001 02 00 00 2c" },
+          "!" NAMED ": index: series ends inside" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03 01 02 00 07", "00000001 00000002",
+            "00000001 02 00 00 2c" },
+          "!" NAMED ": segment doesn't include enough bytes to read the chunk size data field" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002", "00000001 02 00 00 2c" },
+          "!index: postings end inside" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002 00000002",
+            "00000001 02 00 00 2c" },
+          "!index: series are out of order" },
+        { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002 00000003",
+            "00000001 02 00 00 2c" },
+          "!" NAMED ": index: series reference past the series" },
+        { { 2, 16, "00000002 01 'b' 01 'a'", "", "", "00000000" },
+          "!" NAMED ": symbols are not sorted" },
+        { { 2, 16, "00000002 01 'a' 01 'a'", "", "", "00000000" },
+          "!" NAMED ": symbols are not sorted" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        given("a=1: 1=1");
+        given("b=c: 2=2");
+        blocks[0] = with_index(blocks[0], cases[i].index);
+        assert_string_equal(merged(0, 10, plain), cases[i].wanted);
+    }
+}
+
+/* A series without chunks at each 64 KiB. */
+static void pages_of_the_index_go_behind_the_merge(void **state)
+{
+    (void)state;
+    struct buf series = { 0 };
+    for (int i = 0; i < 65; i++)
+        buf_c(&series, "00 00|");
+    given("a=1: 1=1");
+    blocks[0] = with_index(
+        blocks[0], (struct index_parts){
+                       2, 65536, "00000000", taken(&series),
+                       "00000007 00001000 00002000 00003000 00007000 00009000 00040000 00041000",
+                       "00000001 02 00 00 88808402" });
+    const size_t size = blocks[0]->index.n;
+    assert_string_equal(merged(0, 10, plain), "nothing");
+    assert_string_equal(taken(&w.forgotten),
+                        text_of("0+%zu 0+196608 0+458752 196608+393216 0+%zu ", size, size).p);
+}
+
+static void pages_of_chunks_go_once_their_series_is_written(void **state)
+{
+    (void)state;
+    w.padding_bytes = 70000 - 19;
+    given("a=1: 1=1|2=1|3=1; a=2: 1=1; a=3: 1=1");
+    const size_t size = blocks[0]->index.n;
+    assert_string_equal(merged(0, 10, plain), "a=1: 1=1|2=1|3=1; a=2: 1=1; a=3: 1=1");
+    assert_string_equal(taken(&w.forgotten), text_of("0+%zu 0+210008 0+280008 ", size).p);
+}
+
+static void the_merged_block_spans_its_parents_and_has_their_sources(void **state)
+{
+    (void)state;
+    struct block x = { .meta = block_meta_first(ulid_of('B'), 5, 20) },
+                 y = { .meta = block_meta_first(ulid_of('A'), 3, 9) };
+    const struct ulid name = ulid_of('Z'), more = ulid_of('C');
+    block_meta_add_source(&x.meta, &more);
+    x.meta.level = 3;
+    for (unsigned i = 0; i < 4; i++) {
+        struct block_meta m;
+        x.meta.from_out_of_order = x.meta.from_stale_series = x.meta.from_selected_series = i & 1;
+        y.meta.from_out_of_order = y.meta.from_stale_series = y.meta.from_selected_series = i & 2;
+        compact_meta((struct block *[]){ &x, &y }, 2, &name, &m);
+        assert_true(ulid_eq(&m.ulid, &name) && m.mint == 3 && m.maxt == 20 && m.level == 4);
+        assert_true(m.sources_count == 3 && ulid_eq(&m.sources[0], &y.meta.ulid) &&
+                    ulid_eq(&m.sources[2], &more));
+        assert_true(m.parents_count == 2 && m.parents[0].mint == 5 && m.parents[1].maxt == 9);
+        assert_true(m.from_out_of_order == (i == 3) && m.from_stale_series == (i > 0) &&
+                    m.from_selected_series == (i > 0));
+        block_meta_deinit(&m);
+    }
+    block_meta_deinit(&x.meta);
+    block_meta_deinit(&y.meta);
+}
+
+static bool note_memory(void *text, const struct chunk_list *in, struct chunk_list *out,
+                        struct err *err)
+{
+    buf_c(text, out->arena->used_bytes ? "used " : "free ");
+    return chunk_list_add(out, in->v, err);
+}
+
+static void memory_is_that_of_one_series(void **state)
+{
+    (void)state;
+    struct buf text = { 0 };
+    given("a=1: 1=1; a=2: 1=1");
+    merged(0, 10, (struct compact_options){ .rewrite = note_memory, .arg = &text });
+    assert_string_equal(taken(&text), "free free ");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(series_of_all_blocks_come_in_order_each_once),
+        CLAIM(a_tombstone_counts_for_its_own_block_and_spares_the_reading),
+        CLAIM(a_chunk_that_a_tombstone_cuts_has_to_decode),
+        CLAIM(who_keeps_all_is_told_of_a_chunk_outside),
+        CLAIM(series_may_be_merged_another_way_and_rewritten),
+        CLAIM(a_merge_ends_at_a_fault_and_when_it_is_told_to),
+        CLAIM(indexes_of_both_versions_are_merged_and_none_is_trusted),
+        CLAIM(pages_of_the_index_go_behind_the_merge),
+        CLAIM(pages_of_chunks_go_once_their_series_is_written),
+        CLAIM(the_merged_block_spans_its_parents_and_has_their_sources),
+        CLAIM(memory_is_that_of_one_series),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,390 @@
+/* What the tests of block/ stand on: an arena and a disk for each claim, and texts for what would be long as structs.
+ *
+ *     bytes        "85bd 40dd 'text'"; bits "10 011 12:4095 3:-1": as they are, or a width and a number
+ *     a histogram  "gauge schema=1 threshold=0.5 zero=1 count=4 sum=2 +0:1,2 +3:4 -1:5 bounds=1,2": a span is its side, its
+ *                  offset and its counts; what is 0 is left out */
+#ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
+#define TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/base64.h"
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "base/num.h"
+#include "lib/memfs.h"
+#include "model/histogram.h"
+#include "model/sample.h"
+
+static struct {
+    struct arena arena;
+    struct err err;
+    struct memfs *disk;
+    struct fs *fs, sound;
+    uint64_t calls_to_fault; /* of the disk; that one alone fails. 0: none does */
+    struct buf forgotten;    /* "from+n " for the pages that were given back */
+    size_t padding_bytes;    /* behind each chunk of a block that is given */
+} w;
+
+/* ---- texts ---- */
+
+#define text_of(...)             arena_printf(&w.arena, __VA_ARGS__)
+#define assert_text(got, wanted) assert_string_equal(arena_cstr(&w.arena, got), wanted)
+#define assert_refused(ok, code, text)                                                             \
+    assert_string_equal(outcome(ok), text_of("%d %s", code, text).p)
+
+static inline const char *outcome(bool ok)
+{
+    const char *text = ok ? "no error" : text_of("%d %s", w.err.code, w.err.text).p;
+    w.err = (struct err){ 0 };
+    return text;
+}
+
+static inline const char *taken(struct buf *b)
+{
+    return arena_str_take(&w.arena, b).p;
+}
+
+/* The next piece that is not blank. */
+static inline bool next_piece(struct str *rest, char separator, struct str *piece)
+{
+    while (str_split(rest, separator, piece))
+        if ((*piece = str_trim(*piece)).n)
+            return true;
+    return false;
+}
+
+static inline double number(struct str text)
+{
+    double v = stale_nan();
+    if (!str_eq(text, STR("stale")) && !num_parse_f64(text, &v, NULL))
+        fail_msg("no number: %.*s", STR_ARG(text));
+    return v;
+}
+
+static inline int64_t integer(struct str text)
+{
+    int64_t v = 0;
+    if (!num_parse_i64(text, 10, &v))
+        fail_msg("no integer: %.*s", STR_ARG(text));
+    return v;
+}
+
+static inline void show_number(struct buf *b, double v)
+{
+    if (is_stale_nan(v))
+        buf_c(b, "stale");
+    else
+        num_write_f64(b, v, 'g', -1);
+}
+
+static inline struct str bytes_of(const char *text)
+{
+    struct buf b = { 0 };
+    for (struct str rest = str_c(text), word; next_piece(&rest, ' ', &word);)
+        if (word.p[0] == '\'')
+            buf_str(&b, str_sub(word, 1, word.n - 2));
+        else
+            assert_true(hex_decode(word, &b));
+    return arena_str_take(&w.arena, &b);
+}
+
+static inline const char *hex_of(struct str bytes)
+{
+    struct buf b = { 0 };
+    hex_encode(bytes, &b);
+    return taken(&b);
+}
+#define assert_bytes(got, wanted) assert_string_equal(hex_of(got), hex_of(wanted))
+
+/* A number behind "f:" is a double. Zeros fill the last byte. */
+static inline struct str bits_of(const char *text)
+{
+    struct buf bits = { 0 }, b = { 0 };
+    for (struct str rest = str_c(text), word, width; next_piece(&rest, ' ', &word);) {
+        if (str_split(&word, ':', &width) && !word.p) {
+            buf_str(&bits, width);
+            continue;
+        }
+        const bool is_double = width.p[0] == 'f';
+        const uint64_t v = is_double ? f64_bits(number(word)) : (uint64_t)integer(word);
+        for (int64_t i = is_double ? 64 : integer(width); i--;)
+            buf_byte(&bits, v >> i & 1 ? '1' : '0');
+    }
+    buf_fill(&b, 0, (bits.n + 7) / 8);
+    for (size_t i = 0; i < bits.n; i++)
+        b.p[i / 8] = (char)(b.p[i / 8] | (bits.p[i] - '0') << (7 - i % 8));
+    buf_deinit(&bits);
+    return arena_str_take(&w.arena, &b);
+}
+
+/* ---- histograms ---- */
+
+static const char *const hint_words[] = {
+    [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "on", [RESET_GAUGE] = "gauge"
+};
+
+static inline struct float_histogram *histogram_of(struct str text)
+{
+    struct float_histogram *h = ARENA_NEW(&w.arena, struct float_histogram);
+    struct histogram_span *spans = arena_alloc_array(&w.arena, 2 * text.n, sizeof *spans);
+    double *numbers = arena_alloc_array(&w.arena, 3 * text.n, sizeof *numbers);
+    h->positive = (struct float_side){ spans, 0, numbers + text.n, 0 };
+    h->negative = (struct float_side){ spans + text.n, 0, numbers + 2 * text.n, 0 };
+    h->custom_values = numbers;
+    for (struct str word, key, one; next_piece(&text, ' ', &word);) {
+        if (word.p[0] == '+' || word.p[0] == '-') {
+            struct float_side *side = word.p[0] == '+' ? &h->positive : &h->negative;
+            struct histogram_span *span = spans + (side->spans - spans) + side->spans_count++;
+            str_split(&word, ':', &key);
+            for (span->offset = (int32_t)integer(str_from(key, 1)); next_piece(&word, ',', &one);
+                 span->length++)
+                side->buckets[side->buckets_count++] = number(one);
+            continue;
+        }
+        str_split(&word, '=', &key);
+        for (size_t i = 0; i < ARRAY_LEN(hint_words); i++)
+            h->hint = str_eq(key, str_c(hint_words[i])) ? (enum counter_reset_hint)i : h->hint;
+        h->schema = str_eq(key, STR("schema")) ? (int32_t)integer(word) : h->schema;
+        h->zero_threshold = str_eq(key, STR("threshold")) ? number(word) : h->zero_threshold;
+        h->zero_count = str_eq(key, STR("zero")) ? number(word) : h->zero_count;
+        h->count = str_eq(key, STR("count")) ? number(word) : h->count;
+        h->sum = str_eq(key, STR("sum")) ? number(word) : h->sum;
+        while (str_eq(key, STR("bounds")) && next_piece(&word, ',', &one))
+            numbers[h->custom_values_count++] = number(one);
+    }
+    return h;
+}
+
+static inline struct int_side deltas_of(const struct float_side *side)
+{
+    int64_t *v = arena_alloc_array(&w.arena, side->buckets_count, sizeof *v);
+    for (size_t i = 0; i < side->buckets_count; i++)
+        v[i] = (int64_t)side->buckets[i] - (i ? (int64_t)side->buckets[i - 1] : 0);
+    return (struct int_side){ side->spans, side->spans_count, v, side->buckets_count };
+}
+
+static inline struct int_histogram *int_histogram_of(struct str text)
+{
+    const struct float_histogram *f = histogram_of(text);
+    struct int_histogram *h = ARENA_NEW(&w.arena, struct int_histogram);
+    *h = (struct int_histogram){ f->hint,
+                                 f->schema,
+                                 f->zero_threshold,
+                                 (uint64_t)f->zero_count,
+                                 (uint64_t)f->count,
+                                 f->sum,
+                                 deltas_of(&f->positive),
+                                 deltas_of(&f->negative),
+                                 f->custom_values,
+                                 f->custom_values_count };
+    return h;
+}
+
+static inline void show_side(struct buf *b, char sign, const struct float_side *side)
+{
+    size_t at = 0;
+    for (size_t i = 0; i < side->spans_count; i++) {
+        buf_printf(b, " %c%d:", sign, side->spans[i].offset);
+        for (size_t k = 0; k < side->spans[i].length; k++)
+            buf_printf(b, "%s%g", k ? "," : "", side->buckets[at++]);
+    }
+    assert_int_equal(at, side->buckets_count);
+}
+
+static inline const char *shown_histogram(const struct float_histogram *h)
+{
+    static const char *const keys[] = { " schema=", " threshold=", " zero=", " count=", " sum=" };
+    const double values[] = { h->schema, h->zero_threshold, h->zero_count, h->count, h->sum };
+    struct buf b = { 0 };
+    buf_c(&b, hint_words[h->hint]);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+        if (values[i] != 0) {
+            buf_c(&b, keys[i]);
+            show_number(&b, values[i]);
+        }
+    }
+    show_side(&b, '+', &h->positive);
+    show_side(&b, '-', &h->negative);
+    for (size_t i = 0; i < h->custom_values_count; i++) {
+        buf_c(&b, i ? "," : " bounds=");
+        show_number(&b, h->custom_values[i]);
+    }
+    return str_trim(str_c(taken(&b))).p;
+}
+
+static inline const char *shown_int_histogram(const struct int_histogram *h)
+{
+    struct float_histogram f;
+    float_histogram_from_int(&w.arena, h, &f);
+    return shown_histogram(&f);
+}
+
+/* ---- the disk ---- */
+
+static inline bool is_sound(struct err *err)
+{
+    return !w.calls_to_fault || --w.calls_to_fault || err_set(err, ERR_IO, "fault");
+}
+
+/* Who wants a file anew tries twice, so that one fault would not be told. */
+static inline bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+                             struct err *err)
+{
+    return (flags & FS_EXCLUSIVE || is_sound(err)) && w.sound.open(fs, path, flags, f, err);
+}
+
+static inline bool disk_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
+                             size_t *got, struct err *err)
+{
+    return is_sound(err) && w.sound.read(fs, f, at, p, n, got, err);
+}
+
+static inline bool disk_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p,
+                              size_t n, struct err *err)
+{
+    return is_sound(err) && w.sound.write(fs, f, at, p, n, err);
+}
+
+static inline bool disk_sync(struct fs *fs, struct fs_file *f, struct err *err)
+{
+    return is_sound(err) && w.sound.sync(fs, f, err);
+}
+
+static inline bool disk_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
+{
+    return is_sound(err) && w.sound.size(fs, f, size, err);
+}
+
+static inline bool disk_map(struct fs *fs, struct fs_file *f, struct fs_map *m, struct err *err)
+{
+    return is_sound(err) && w.sound.map(fs, f, m, err);
+}
+
+static inline bool disk_rename(struct fs *fs, struct str from, struct str to, struct err *err)
+{
+    return is_sound(err) && w.sound.rename(fs, from, to, err);
+}
+
+static inline bool disk_remove(struct fs *fs, struct str path, struct err *err)
+{
+    return is_sound(err) && w.sound.remove(fs, path, err);
+}
+
+static inline bool disk_mkdir(struct fs *fs, struct str path, struct err *err)
+{
+    return is_sound(err) && w.sound.mkdir(fs, path, err);
+}
+
+static inline bool disk_sync_dir(struct fs *fs, struct str path, struct err *err)
+{
+    return is_sound(err) && w.sound.sync_dir(fs, path, err);
+}
+
+static inline bool disk_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
+{
+    return is_sound(err) && w.sound.list(fs, path, out, err);
+}
+
+static inline void disk_forget(struct fs *fs, const struct fs_map *m, size_t from, size_t n)
+{
+    (void)fs, (void)m;
+    buf_printf(&w.forgotten, "%zu+%zu ", from, n);
+}
+
+/* Calls `attempt` with a fault at its first call of the disk, then at its second, .. and wants each told. Returns how many there are. */
+static inline uint64_t each_fault_is_told(bool (*attempt)(void))
+{
+    for (uint64_t n = 1;; n++) {
+        w.calls_to_fault = n;
+        w.err = (struct err){ 0 };
+        const bool ok = attempt(), struck = w.calls_to_fault == 0;
+        w.calls_to_fault = 0;
+        if (ok == struck ||
+            (struck && (w.err.code != ERR_IO || !str_ends(err_text(&w.err), STR("fault")))))
+            fail_msg("fault %llu: %s", (unsigned long long)n, outcome(ok));
+        if (ok)
+            return n - 1;
+    }
+}
+
+static inline struct str file(struct str path)
+{
+    struct buf b = { 0 };
+    if (!memfs_get(w.disk, path, &b))
+        fail_msg("no file %.*s", STR_ARG(path));
+    return arena_str_take(&w.arena, &b);
+}
+
+/* With one bit turned. */
+static inline struct str damaged(struct str bytes, size_t at)
+{
+    char *p = arena_alloc(&w.arena, bytes.n);
+    memcpy(p, bytes.p, bytes.n);
+    p[at] ^= 1;
+    return str_of(p, bytes.n);
+}
+
+static inline const char *listing(const char *dir)
+{
+    struct buf b = { 0 };
+    struct err err;
+    assert_true(w.sound.list(w.fs, str_c(dir), &b, &err));
+    for (size_t i = 0; i < b.n; i++)
+        b.p[i] = b.p[i] ? b.p[i] : ' ';
+    return taken(&b);
+}
+
+/* Is there afterwards, and has met no fault. */
+static inline void empty_folder(const char *dir)
+{
+    const uint64_t calls = w.calls_to_fault;
+    w.calls_to_fault = 0;
+    assert_true(fs_mkdir_all(w.fs, str_c(dir), &w.err) &&
+                fs_remove_tree(w.fs, str_c(dir), &w.err) && fs_mkdir_all(w.fs, str_c(dir), &w.err));
+    memfs_write_back(w.disk);
+    w.calls_to_fault = calls;
+}
+
+/* ---- a claim ---- */
+
+static inline int set_up(void **state)
+{
+    (void)state;
+    arena_init(&w.arena, ARENA_NO_LIMIT);
+    w.disk = memfs_new();
+    w.fs = memfs_fs(w.disk);
+    w.sound = *w.fs;
+    w.fs->open = disk_open;
+    w.fs->read = disk_read;
+    w.fs->write = disk_write;
+    w.fs->sync = disk_sync;
+    w.fs->size = disk_size;
+    w.fs->map = disk_map;
+    w.fs->forget = disk_forget;
+    w.fs->rename = disk_rename;
+    w.fs->remove = disk_remove;
+    w.fs->mkdir = disk_mkdir;
+    w.fs->sync_dir = disk_sync_dir;
+    w.fs->list = disk_list;
+    return 0;
+}
+
+static inline int tear_down(void **state)
+{
+    (void)state;
+    arena_deinit(&w.arena);
+    memfs_free(w.disk);
+    buf_deinit(&w.forgotten);
+    memset(&w, 0, sizeof w); /* what is still held is a leak */
+    return 0;
+}
+
+#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+#endif

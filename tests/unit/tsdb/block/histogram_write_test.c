@@ -1,0 +1,306 @@
+/* Chunks of histograms as they are written: their bits, which sample joins a chunk, and layouts that grow. */
+#include "tsdb/block/chunkenc/histogram.h"
+
+#include "unit/tsdb/block/fixture.h"
+
+#include "base/rng.h"
+
+enum kind { INTEGER, FLOAT };
+
+static const char *const flag_words[] = { "unknown", "not reset", "reset", "gauge" };
+
+static struct histogram_sample sample_of(enum kind kind, int64_t t, struct str text)
+{
+    return (struct histogram_sample){ t, kind == INTEGER ? int_histogram_of(text) : NULL,
+                                      kind == FLOAT ? histogram_of(text) : NULL };
+}
+
+/* Of samples "a | b" at 100, 110, 130, 160 .., which all join. */
+static struct histogram_chunk chunk_of(enum kind kind, const char *samples)
+{
+    struct histogram_chunk c = { 0 };
+    int64_t t = 100;
+    for (struct str rest = str_c(samples), one; next_piece(&rest, '|', &one); t += 10 * c.n) {
+        const struct histogram_sample s = sample_of(kind, t, one);
+        enum reset_flag flag;
+        if (c.n == 0)
+            histogram_chunk_start(&c, &s, histogram_chunk_first_flag(NULL, &s));
+        else if (!histogram_chunk_append(&c, &s, &flag))
+            fail_msg("does not join: %s", samples);
+        assert_true(c.t == t);
+    }
+    return c;
+}
+
+static struct str chunk_bytes(enum kind kind, const char *samples)
+{
+    struct histogram_chunk c = chunk_of(kind, samples);
+    const struct str bytes =
+        arena_str(&w.arena, str_of((const char *)c.out.p, histogram_chunk_bytes(&c)));
+    histogram_chunk_deinit(&c);
+    assert_null(c.out.p);
+    return bytes;
+}
+
+static const char *read_back(enum kind kind, struct str bytes)
+{
+    struct histogram_reader r;
+    struct float_histogram h;
+    struct buf b = { 0 };
+    assert_true(histogram_reader_init(&r, kind == FLOAT ? 3 : 2, (const uint8_t *)bytes.p, bytes.n,
+                                      &w.arena, &w.err));
+    while (histogram_reader_next(&r, &w.err)) {
+        histogram_reader_float(&r, &h);
+        h.hint = h.hint == RESET_NO ? RESET_UNKNOWN : h.hint;
+        buf_printf(&b, "%s%s", r.i > 1 ? " | " : "", shown_histogram(&h));
+    }
+    assert_int_equal(w.err.code, ERR_NONE);
+    return taken(&b);
+}
+
+#define T100 " 1110 9:100 "
+
+static void integer_chunks_hold_deltas_of_deltas(void **state)
+{
+    (void)state;
+    assert_bytes(chunk_bytes(INTEGER,
+                             "reset schema=1 threshold=0.5 zero=1 count=7 sum=2 +-1:2,1 -2:3 |"
+                             "schema=1 threshold=0.5 zero=3 count=12 sum=3 +-1:3,3 -2:3 |"
+                             "schema=1 threshold=0.5 zero=4 count=17 sum=2 +-1:4,4 -2:5 | count=9 "
+                             "zero=9 sum=stale +0:1"),
+                 bits_of("16:4 8:128 8:243 10 001  10 001 10 010 10 111  10 001 10 001 10 010" T100
+                         "10 111 10 001 f:2 10 010 10 111 10 011 "
+                         "110 6:10 110 6:5 10 010 11 5:12 6:1 1 10 001 10 001 0 "
+                         "110 6:10 0 10 111 10 1 0 10 111 10 010 "
+                         "110 6:10 0 0 11 5:2 6:61 61:2303591209400008705"));
+}
+
+static void float_chunks_hold_a_column_for_each_number(void **state)
+{
+    (void)state;
+    assert_bytes(
+        chunk_bytes(FLOAT,
+                    "gauge zero=2 count=2 sum=2 +0:2 -0:4 | gauge zero=3 count=3 sum=3 +0:3 -0:6 |"
+                    "gauge count=9 zero=9 sum=stale"),
+        bits_of(
+            "16:3 8:192 8:0 0  10 001 10 001 0  10 001 10 001 0" T100 "f:2 f:2 f:2 f:2 f:4 "
+            "110 6:10 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 "
+            "110 6:10 11 5:1 6:12 12:2049 11 5:1 6:12 12:2049 11 5:2 6:61 61:2304717109306851329"));
+}
+
+static void a_chunk_that_begins_stale_has_no_layout(void **state)
+{
+    (void)state;
+    static const char stale[] = "schema=2 threshold=1 zero=1 count=2 sum=stale +0:1";
+    assert_bytes(chunk_bytes(INTEGER, stale), bits_of("16:1 8:0 8:0 0 0 0" T100 "0 0 f:stale"));
+    assert_bytes(chunk_bytes(FLOAT, stale), bits_of("16:1 8:0 8:0 0 0 0" T100 "f:0 f:0 f:stale"));
+}
+
+static void thresholds_and_bounds_are_short_where_they_can_be(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "threshold=0x1p-243", "8:1 0 0 0" },
+        { "threshold=0x1p-244", "8:255 f:0x1p-244 0 0 0" },
+        { "threshold=1024", "8:254 0 0 0" },
+        { "threshold=2048", "8:255 f:2048 0 0 0" },
+        { "threshold=4096", "8:255 f:4096 0 0 0" },
+        { "threshold=0.75", "8:255 f:0.75 0 0 0" },
+        { "bounds=1", "8:0 0 0 0" },
+        { "schema=-53", "8:0 1110 9:-53 0 0 0" },
+        { "schema=-53 bounds=-1,0,0.0005,1",
+          "8:0 1110 9:-53 0 0 10 100 0 f:-1 10 001 0 f:0.0005 11110 12:1001" },
+        { "schema=-53 bounds=33554.43,33554.431",
+          "8:0 1110 9:-53 0 0 10 010 1111110 25:33554431 0 f:33554.431" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_bytes(chunk_bytes(INTEGER, cases[i][0]),
+                     bits_of(text_of("16:1 8:0 %s" T100 "0 0 f:0", cases[i][1]).p));
+}
+
+/* Of a sample that cannot join, the flag of its chunk; and that flag if the chunk before was full. Integer, then float. */
+static void what_breaks_a_chunk_decides_the_flag_of_the_next(void **state)
+{
+    (void)state;
+    static const char *const cases[][6] = {
+        { "zero=1 count=2 +0:1 -0:1", "zero=1 count=2 +0:1 -0:1", "joins", "not reset", "joins",
+          "not reset" },
+        { "count=1", "reset count=2", "reset", "reset", "reset", "reset" },
+        { "count=2", "count=1", "reset", "reset", "reset", "reset" },
+        { "count=2", "schema=1 count=1", "reset", "reset", "reset", "reset" },
+        { "zero=2", "zero=1", "reset", "reset", "reset", "reset" },
+        { "+0:1,2", "+0:2,1", "reset", "reset", "reset", "reset" },
+        { "+0:1 -0:5,2", "+0:1 -0:5,1", "reset", "reset", "reset", "reset" },
+        { "+0:1,1", "+0:1", "reset", "reset", "reset", "reset" },
+        { "+0:1,1", "+1:1", "reset", "reset", "reset", "reset" },
+        { "+0:1,0", "+0:1", "joins", "not reset", "joins", "not reset" },
+        { "zero=2", "schema=1 zero=1", "unknown", "unknown", "unknown", "not reset" },
+        { "count=1", "threshold=1 count=1", "unknown", "unknown", "unknown", "not reset" },
+        { "schema=-53 bounds=1,2", "schema=-53 bounds=1,2", "joins", "not reset", "joins",
+          "not reset" },
+        { "schema=-53 bounds=1,2", "schema=-53 bounds=0,2", "reset", "reset", "reset", "reset" },
+        { "schema=-53 bounds=1,2", "schema=-53 bounds=1,3", "reset", "reset", "reset", "reset" },
+        { "schema=-53 bounds=1", "schema=-53 bounds=1,2", "reset", "reset", "reset", "reset" },
+        { "count=1", "count=1 bounds=1", "joins", "not reset", "joins", "not reset" },
+        { "count=5 +0:5", "sum=stale", "joins", "not reset", "joins", "not reset" },
+        { "count=5 | sum=stale", "sum=stale", "joins", "not reset", "joins", "not reset" },
+        { "count=5 | sum=stale", "count=5", "unknown", "unknown", "unknown", "not reset" },
+        { "count=5", "reset sum=stale", "reset", "reset", "reset", "reset" },
+        { "gauge count=1", "count=1", "not reset", "not reset", "unknown", "not reset" },
+        { "count=1", "gauge count=1", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge zero=2 count=2 +0:2", "gauge bounds=1", "joins", "gauge", "joins", "gauge" },
+        { "gauge schema=1", "gauge sum=stale", "joins", "gauge", "joins", "gauge" },
+        { "gauge | gauge sum=stale", "gauge", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge", "gauge schema=1", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge", "gauge threshold=1", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge schema=-53 bounds=1", "gauge schema=-53 bounds=1", "joins", "gauge", "joins",
+          "gauge" },
+        { "gauge schema=-53 bounds=1", "gauge schema=-53 bounds=2", "gauge", "gauge", "gauge",
+          "gauge" },
+        { "gauge +-1:1", "gauge +2147483647:1", "joins", "gauge", "joins", "gauge" },
+        { "gauge +-2:1", "gauge +2147483647:1", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge +2147483647:1", "gauge +-2:1", "gauge", "gauge", "gauge", "gauge" },
+        { "gauge", "gauge +2147483647:1", "joins", "gauge", "joins", "gauge" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        for (enum kind kind = INTEGER; kind <= FLOAT; kind++) {
+            struct histogram_chunk c = chunk_of(kind, cases[i][0]);
+            const struct histogram_sample s = sample_of(kind, 1000, str_c(cases[i][1]));
+            enum reset_flag flag = FLAG_UNKNOWN;
+            const size_t n = c.n;
+            const char *after_full = flag_words[histogram_chunk_first_flag(&c, &s) >> 6];
+            const bool joins = histogram_chunk_append(&c, &s, &flag);
+            assert_int_equal(c.n, n + joins);
+            assert_text(
+                text_of("%zu %s, %s", i, joins ? "joins" : flag_words[flag >> 6], after_full),
+                text_of("%zu %s, %s", i, cases[i][2 + 2 * kind], cases[i][3 + 2 * kind]).p);
+            histogram_chunk_deinit(&c);
+        }
+    }
+}
+
+static void a_chunk_has_the_buckets_of_all_its_samples(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "+0:1 | +0:2,3", "+0:1,0 | +0:2,3" },
+        { "+1:1 | +-1:2 +1:3", "+-1:0 +1:1 | +-1:2 +1:3" },
+        { "+0:1,0,2 | +0:1 +1:2", "+0:1,0,2 | +0:1,0,2" },
+        { "+0:1 +0:2 | +0:3,4", "+0:1 +0:2 | +0:3 +0:4" },
+        { "+2: +1: +1:1 | +4:2 +3:", "+2: +1: +1:1 | +2: +1: +1:2" },
+        { "+0:1 | +0:1 +0:2 +1:", "+0:1 +0:0 +1: | +0:1 +0:2 +1:" },
+        { "+3:0,1 +5:0 | +4:1,2 +1:3", "+3:0,1,0 +1:0 +2:0 | +3:0,1,2 +1:3 +2:0" },
+        { "+1:0 | +2:1", "+1:0,0 | +1:0,1" },
+        { "+0:1 -1:0,2 | +0:1 -2:3,4", "+0:1 -1:0,2,0 | +0:1 -1:0,3,4" },
+        { "count=1 | count=2 | count=3 -0:1", "count=1 -0:0 | count=2 -0:0 | count=3 -0:1" },
+        { "gauge +0:5 -3:1 | gauge +2:4 | gauge -0:2",
+          "gauge +0:5 +1:0 -0:0 -2:1 | gauge +0:0 +1:4 -0:0 -2:0 | gauge +0:0 +1:0 -0:2 -2:0" },
+        { "schema=-53 +0:1 bounds=1,2 | schema=-53 +0:1,1 bounds=1,2",
+          "schema=-53 +0:1,0 bounds=1,2 | schema=-53 +0:1,1 bounds=1,2" },
+        { "schema=3 threshold=1 zero=1 sum=2 | schema=3 threshold=1 zero=2 sum=3 +0:1",
+          "schema=3 threshold=1 zero=1 sum=2 +0:0 | schema=3 threshold=1 zero=2 sum=3 +0:1" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        for (enum kind kind = INTEGER; kind <= FLOAT; kind++) {
+            assert_string_equal(read_back(kind, chunk_bytes(kind, cases[i][0])), cases[i][1]);
+            assert_bytes(chunk_bytes(kind, cases[i][0]), chunk_bytes(kind, cases[i][1]));
+        }
+    }
+}
+
+/* Some of 12 buckets, each a span of its own; or with `all`, the buckets of that set as the chunk has them. */
+static void write_side(struct buf *b, char sign, const uint64_t counts[12], uint64_t all)
+{
+    for (int i = 0, next = 0; i < 12; i++) {
+        if (all ? !(all >> i & 1) : counts[i] == 0)
+            continue;
+        buf_printf(b, " %c%d:%llu", sign, i - next, (unsigned long long)counts[i]);
+        next = i + 1;
+    }
+}
+
+static void gauges_of_any_layout_come_back(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < 200; seed++) {
+        const enum kind kind = seed % 2 ? FLOAT : INTEGER;
+        uint64_t counts[4][2][12], all[2] = { 0 };
+        struct buf given = { 0 };
+        struct rng r;
+        rng_seed(&r, seed);
+        for (size_t i = 0; i < 4; i++) {
+            buf_c(&given, "| gauge");
+            for (size_t side = 0; side < 2; side++) {
+                for (size_t k = 0; k < 12; k++) {
+                    counts[i][side][k] = rng_below(&r, 5) ? 0 : 1 + rng_below(&r, 999);
+                    all[side] |= (uint64_t)(counts[i][side][k] > 0) << k;
+                }
+                write_side(&given, "+-"[side], counts[i][side], 0);
+            }
+        }
+        struct str got = str_c(read_back(kind, chunk_bytes(kind, taken(&given)))), one;
+        for (size_t i = 0; i < 4; i++) {
+            struct buf wanted = { 0 };
+            write_side(&wanted, '+', counts[i][0], all[0]);
+            write_side(&wanted, '-', counts[i][1], all[1]);
+            assert_true(next_piece(&got, '|', &one));
+            assert_true(float_histogram_eq(histogram_of(one), histogram_of(str_c(taken(&wanted)))));
+        }
+    }
+}
+
+static void the_newest_sample_is_known_without_reading(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "reset schema=1 threshold=2 +0:1,1 -1:1 | schema=1 threshold=2 zero=3 count=4 sum=5 "
+          "+0:6,7 -1:8",
+          "schema=1 threshold=2 zero=3 count=4 sum=5 +0:6,7 -1:8" },
+        { "gauge schema=-53 +1:2 bounds=1,2", "gauge schema=-53 +1:2 bounds=1,2" },
+        { "schema=1 count=1 +0:1 | sum=stale", "sum=stale" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct histogram_chunk ints = chunk_of(INTEGER, cases[i][0]),
+                               floats = chunk_of(FLOAT, cases[i][0]);
+        struct int_histogram h;
+        struct float_histogram fh;
+        histogram_chunk_last_int(&ints, &w.arena, &h);
+        histogram_chunk_last_float(&floats, &w.arena, &fh);
+        assert_string_equal(shown_int_histogram(&h), cases[i][1]);
+        assert_string_equal(shown_histogram(&fh), cases[i][1]);
+        histogram_chunk_deinit(&ints);
+        histogram_chunk_deinit(&floats);
+    }
+}
+
+static void a_chunk_is_full_when_its_count_is_and_can_be_begun_anew(void **state)
+{
+    (void)state;
+    struct histogram_chunk c = chunk_of(INTEGER, "count=1");
+    struct histogram_sample s = sample_of(INTEGER, 101, STR("count=1"));
+    enum reset_flag flag;
+    while (histogram_chunk_append(&c, &s, &flag))
+        s.t++;
+    assert_int_equal(get_be16(c.out.p), 65535);
+    s = sample_of(FLOAT, 100, STR("count=2 +0:2"));
+    histogram_chunk_start(&c, &s, FLAG_UNKNOWN);
+    assert_bytes(str_of((const char *)c.out.p, histogram_chunk_bytes(&c)),
+                 chunk_bytes(FLOAT, "count=2 +0:2"));
+    histogram_chunk_deinit(&c);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(integer_chunks_hold_deltas_of_deltas),
+        CLAIM(float_chunks_hold_a_column_for_each_number),
+        CLAIM(a_chunk_that_begins_stale_has_no_layout),
+        CLAIM(thresholds_and_bounds_are_short_where_they_can_be),
+        CLAIM(what_breaks_a_chunk_decides_the_flag_of_the_next),
+        CLAIM(a_chunk_has_the_buckets_of_all_its_samples),
+        CLAIM(gauges_of_any_layout_come_back),
+        CLAIM(the_newest_sample_is_known_without_reading),
+        CLAIM(a_chunk_is_full_when_its_count_is_and_can_be_begun_anew),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,286 @@
+/* A block as a query sees it. */
+#include "unit/tsdb/block/given.h"
+
+#define NAMED "block " ULID("A") ": "
+
+static const char series[] =
+    "a=1,b=1: 10=1 20=2|30=3 40=4|50=H5 60=H6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: 10=1";
+
+struct query {
+    const char *matchers;
+    int64_t mint, maxt, from, to; /* of the querier; of what is read of each series */
+    size_t limit;
+    bool lends, reuses, encoded;
+};
+
+/* Then the error. */
+static const char *answer(struct block *block, struct query x)
+{
+    struct querier *q = block_querier(block, &w.arena, x.mint, x.maxt);
+    struct series_set *set;
+    struct series *s;
+    struct columns c = { 0 };
+    struct buf b = { 0 };
+    if (x.lends)
+        block_querier_lend_labels(q);
+    bool ok = querier_select(q, matchers_of(x.matchers), &(struct select_hints){ .limit = x.limit },
+                             &set, &w.err);
+    if (ok)
+        set->may_reuse = x.reuses;
+    while (ok && (ok = series_set_next(set, &s, &w.err)) && s) {
+        show_labels(&b, s->labels);
+        buf_c(&b, ": ");
+        columns_reset(&c);
+        ok = x.encoded ? series_chunks(s, x.from, x.to, show_chunk, &b, &w.err)
+                       : series_read(s, x.from, x.to, &c, &w.err);
+        buf_c(&b, shown_columns(&c));
+    }
+    assert_true(!ok || (series_set_next(set, &s, &w.err) && !s));
+    buf_c(&b, ok ? "" : w.err.text);
+    columns_deinit(&c);
+    querier_close(q);
+    return taken(&b);
+}
+
+static const struct query everything = { "", 0, 99, 0, 99, 0, false, false, false };
+
+static void expect(struct block *b, struct query x, const char *samples, const char *chunks)
+{
+    for (int i = 0; i < 8; i++) {
+        x.lends = i & 1;
+        x.reuses = i & 2;
+        x.encoded = i & 4;
+        assert_string_equal(answer(b, x), x.encoded ? chunks : samples);
+    }
+}
+
+#define QUERY(m, a, b, c, d, ...)                                                                  \
+    (struct query)                                                                                 \
+    {                                                                                              \
+        .matchers = m, .mint = a, .maxt = b, .from = c, .to = d, __VA_ARGS__                       \
+    }
+
+static void a_query_gets_the_series_that_match_and_touch_its_time(void **state)
+{
+    (void)state;
+    struct block *b = given_block('A', series);
+    expect(b, everything,
+           "a=1,b=1: 10=1 20=2 30=3 40=4 50=F5 60=F6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: "
+           "10=1",
+           series);
+    expect(b, QUERY("b=1", 20, 30, 0, 99), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
+    expect(b, QUERY("b=1", 0, 99, 20, 30), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
+    expect(b, QUERY("b=1", 0, 99, 21, 49), "a=1,b=1: 30=3 40=4", "a=1,b=1: 30=3 40=4");
+    expect(b, QUERY("", 21, 29, 0, 99), "a=2,b=2,d=1: ", "a=2,b=2,d=1: 20=2 40=4");
+    expect(b, QUERY("", 60, 70, 0, 99), "a=1,b=1: 60=F6; a=1,c=1: 70=7",
+           "a=1,b=1: 50=H5 60=H6; a=1,c=1: 70=7");
+    expect(b, QUERY("", 71, 99, 0, 99), "", "");
+    expect(b, QUERY("a=4", 0, 99, 0, 99), "", "");
+    expect(b, QUERY("", 0, 40, 0, 10, .limit = 2),
+           "a=1,b=1: 10=1; a=2,b=2,d=1: ", "a=1,b=1: 10=1 20=2; a=2,b=2,d=1: ");
+    block_release(b);
+}
+
+static void what_is_deleted_is_not_seen(void **state)
+{
+    (void)state;
+    struct block *b = given_block('A', series);
+    delete (b, "", 20, 50);
+    delete (b, "c=1", 0, 99);
+    expect(b, everything, "a=1,b=1: 10=1 60=F6; a=3: 10=1", "a=1,b=1: 10=1|60=H6; a=3: 10=1");
+    expect(b, QUERY("", 30, 40, 0, 99), "", "");
+    expect(b, QUERY("", 30, 60, 0, 99), "a=1,b=1: 60=F6", "a=1,b=1: 60=H6");
+    block_release(b);
+}
+
+static void a_querier_holds_its_block_and_appends_to_what_is_there(void **state)
+{
+    (void)state;
+    struct block *b = given_block('A', series);
+    struct series_set *set;
+    struct series *first, *s;
+    struct columns c = { 0 };
+    delete (b, "b=1", 20, 50);
+    struct querier *q = block_querier(b, &w.arena, 0, 99);
+    delete (b, "", 0, 99);
+    block_release(b);
+    assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err) &&
+                series_set_next(set, &first, &w.err));
+    while (series_set_next(set, &s, &w.err) && s)
+        assert_true(series_read(s, 20, 20, &c, &w.err));
+    assert_true(series_read(first, 0, 99, &c, &w.err));
+    assert_string_equal(shown_columns(&c), "20=2 10=1 60=F6");
+    for (size_t n = 0; n < 2; n++)
+        assert_refused(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT,
+                       "enough");
+    columns_deinit(&c);
+    querier_close(q);
+}
+
+static void only_chunks_that_are_wanted_are_read_and_damage_marks_the_block(void **state)
+{
+    (void)state;
+    struct block *b = given_block('A', "a=1: 10=1|20=2|30=3");
+    b = with_damage(b, "chunks/000001", 8 + 17 + 3);
+    expect(b, QUERY("", 0, 99, 0, 19), "a=1: 10=1", "a=1: 10=1");
+    expect(b, QUERY("", 0, 99, 21, 99), "a=1: 30=3", "a=1: 30=3");
+    assert_false(b->damaged);
+    for (int encoded = 0; encoded < 2; encoded++) {
+        assert_true(str_starts(str_c(answer(b, QUERY("", 20, 20, 0, 99, .encoded = encoded))),
+                               STR("a=1: " NAMED "checksum mismatch")));
+        assert_true(atomic_exchange(&b->damaged, false));
+    }
+    delete (b, "", 20, 20);
+    expect(b, everything, "a=1: 10=1 30=3", "a=1: 10=1|30=3");
+    block_release(b);
+}
+
+/* Of the label `name`, or with NULL the names. */
+static const char *listed(struct block *block, const char *name, const char *matchers, size_t limit)
+{
+    struct querier *q = block_querier(block, &w.arena, 0, 99);
+    const struct matchers *ms = matchers ? matchers_of(matchers) : NULL;
+    struct strs v = { NULL, 9 };
+    struct buf b = { 0 };
+    const bool ok = name ? querier_label_values(q, str_c(name), ms, limit, &v, &w.err)
+                         : querier_label_names(q, ms, limit, &v, &w.err);
+    for (size_t i = 0; ok && i < v.n; i++)
+        buf_printf(&b, "%s%.*s", i ? " " : "", STR_ARG(v.v[i]));
+    buf_c(&b, ok ? "" : w.err.text);
+    querier_close(q);
+    return taken(&b);
+}
+
+static void names_and_values_are_those_of_the_series_that_match(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *name, *matchers;
+        size_t limit;
+        const char *wanted;
+    } cases[] = {
+        { NULL, NULL, 0, "a b c d" }, { NULL, "", 3, "a b c" },     { NULL, "", 5, "a b c d" },
+        { NULL, "a=1", 0, "a b c" },  { NULL, "b!=1", 3, "a b c" }, { NULL, "a=4", 0, "" },
+        { "a", NULL, 0, "1 2 3" },    { "a", "", 2, "1 2" },        { "a", "", 1, "1" },
+        { "a", "a!=1", 0, "2 3" },    { "a", "a!=1 a!=3", 0, "2" }, { "a", "b!=", 0, "1 2" },
+        { "a", "d=1", 0, "2" },       { "a", "d= a!=1", 0, "3" },   { "a", "b=3", 0, "" },
+        { "e", NULL, 0, "" },
+    };
+    struct block *b = given_block('A', series);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(listed(b, cases[i].name, cases[i].matchers, cases[i].limit),
+                            cases[i].wanted);
+    block_release(b);
+}
+
+/* Series i of 200: {iii="1", a="iii"}, as far as the order of labels goes. */
+static struct block *wide_block(struct buf *numbers)
+{
+    struct buf text = { 0 };
+    for (int i = 0; i < 200; i++) {
+        buf_printf(&text, "%03d=z,a=%03d: 1=1;", i, i);
+        buf_printf(numbers, "%s%03d", i ? " " : "", i);
+    }
+    return given_block('A', taken(&text));
+}
+
+static void long_lists_are_whole(void **state)
+{
+    (void)state;
+    struct buf numbers = { 0 };
+    struct block *b = wide_block(&numbers);
+    assert_string_equal(listed(b, "a", "b=", 0), numbers.p);
+    buf_c(&numbers, " a");
+    assert_string_equal(listed(b, NULL, "b=", 0), taken(&numbers));
+    block_release(b);
+}
+
+static void a_query_whose_memory_is_full_is_told_so(void **state)
+{
+    (void)state;
+    static const char series_refused[] = "too many series: the query's memory is full";
+    static const char values_refused[] = "too many label values: the query's memory is full";
+    struct block *b = wide_block(&w.forgotten);
+    struct series_set *set;
+    struct series *s;
+    struct strs v;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct querier *q = block_querier(b, &a, 0, 99);
+    assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err));
+    a.limit_bytes = a.used_bytes + 700;
+    assert_refused(querier_label_names(q, NULL, 0, &v, &w.err), ERR_LIMIT, series_refused);
+    assert_refused(querier_label_names(q, matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                   values_refused);
+    a.limit_bytes = a.used_bytes + 700;
+    assert_refused(querier_label_values(q, STR("a"), NULL, 0, &v, &w.err), ERR_LIMIT,
+                   values_refused);
+    assert_refused(querier_label_values(q, STR("a"), matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                   series_refused);
+    a.limit_bytes = a.used_bytes + 700;
+    set->may_reuse = true;
+    for (int i = 0; i < 100; i++)
+        assert_true(series_set_next(set, &s, &w.err) && s);
+    set->may_reuse = false;
+    a.limit_bytes = a.used_bytes;
+    assert_refused(series_set_next(set, &s, &w.err), ERR_LIMIT, series_refused);
+    assert_false(b->damaged);
+    querier_close(q);
+    arena_deinit(&a);
+    block_release(b);
+}
+
+static void a_damaged_index_is_told_by_whoever_meets_it(void **state)
+{
+    (void)state;
+    struct block *b = with_index(given_block('A', series), (struct index_parts)SMALL_INDEX);
+    b = with_damage(b, "index", 34);
+    assert_string_equal(answer(b, everything), NAMED "index: read series: invalid checksum");
+    assert_true(atomic_exchange(&b->damaged, false));
+    assert_string_equal(listed(b, NULL, "c=", 0), "index: read series: invalid checksum");
+    b = with_damage(b, "index", 95);
+    assert_string_equal(answer(b, QUERY("a=x", 0, 9, 0, 9)),
+                        NAMED "read postings: index: invalid checksum");
+    assert_true(b->damaged);
+    assert_string_equal(listed(b, NULL, "a=x", 0), "read postings: index: invalid checksum");
+    assert_string_equal(listed(b, "b", "a=x", 0), "read postings: index: invalid checksum");
+    assert_string_equal(listed(b, "a", "b=x", 0), "read postings: index: invalid checksum");
+    assert_string_equal(listed(b, "a", "a!=y", 0), "x");
+    assert_string_equal(listed(b, "a", "b=z", 0), "");
+    b->index.names[0].end--;
+    assert_string_equal(listed(b, "a", NULL, 0), "index: postings table ends inside an entry");
+    b = with_index(b, (struct index_parts){ 2, 16, SMALL_SYMBOLS, "01 7f 02 01 00 00 08",
+                                            "00000001 00000002", "00000001 02 00 00 2c" });
+    assert_string_equal(answer(b, everything), "index: unknown symbol");
+    assert_string_equal(listed(b, NULL, "c=", 0), "index: unknown symbol");
+    block_release(b);
+}
+
+static void a_query_of_more_than_two_hours_leaves_no_trail_of_pages(void **state)
+{
+    (void)state;
+    enum { HOURS_2 = 7200000 };
+    w.padding_bytes = 1 << 20;
+    struct block *b = given_block('A', "a=1: 10=1|20=2");
+    answer(b, QUERY("", 5, 5 + HOURS_2, 0, 99));
+    assert_string_equal(taken(&w.forgotten), "");
+    answer(b, QUERY("", 5, 6 + HOURS_2, 0, 99));
+    assert_string_equal(taken(&w.forgotten), "0+1048603 786459+262144 ");
+    block_release(b);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_query_gets_the_series_that_match_and_touch_its_time),
+        CLAIM(what_is_deleted_is_not_seen),
+        CLAIM(a_querier_holds_its_block_and_appends_to_what_is_there),
+        CLAIM(only_chunks_that_are_wanted_are_read_and_damage_marks_the_block),
+        CLAIM(names_and_values_are_those_of_the_series_that_match),
+        CLAIM(long_lists_are_whole),
+        CLAIM(a_query_whose_memory_is_full_is_told_so),
+        CLAIM(a_damaged_index_is_told_by_whoever_meets_it),
+        CLAIM(a_query_of_more_than_two_hours_leaves_no_trail_of_pages),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

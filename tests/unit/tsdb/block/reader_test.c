@@ -1,0 +1,304 @@
+/* Indexes that are made by hand: what they say, and what is wrong with those that lie. */
+#include "unit/tsdb/block/given.h"
+
+static struct index_reader r;
+
+static bool open_index(struct str bytes)
+{
+    return index_reader_open(&r, (const uint8_t *)bytes.p, bytes.n, &w.err);
+}
+
+static const char *refusal(void)
+{
+    assert_int_equal(w.err.code, ERR_CORRUPT);
+    return text_of("%s", w.err.text).p;
+}
+
+static const char *shown_series(struct index_series *s, uint32_t ref)
+{
+    struct label v[4];
+    struct buf b = { 0 };
+    if (!index_series_read(&r, ref, s, &w.err)) {
+        assert_int_equal(s->chunks_count, 0);
+        return refusal();
+    }
+    if (!index_series_labels(&r, s, v, &w.err))
+        return refusal();
+    show_labels(&b, (struct labels){ v, s->labels_count });
+    for (const struct index_chunk *c = s->chunks; c < s->chunks + s->chunks_count; c++)
+        buf_printf(&b, " %lld..%lld@%llu", (long long)c->mint, (long long)c->maxt,
+                   (unsigned long long)c->ref);
+    return taken(&b);
+}
+
+static const char *shown_postings(struct postings *p)
+{
+    struct buf b = { 0 };
+    while (p && postings_next(p))
+        buf_printf(&b, "%u ", p->at);
+    return p ? taken(&b) : refusal();
+}
+
+static const char *equal(const char *name, const char *value)
+{
+    return shown_postings(
+        r.source.ops->equal(&r.source, &w.arena, str_c(name), str_c(value), &w.err));
+}
+
+static bool differs(const void *text, struct str value)
+{
+    return !str_eq(value, str_c(text));
+}
+
+static const char *all_but(const char *name, const char *value)
+{
+    struct value_list l = { .arena = &w.arena };
+    const bool ok = r.source.ops->values(&r.source, str_c(name), STR_EMPTY, value ? differs : NULL,
+                                         value, &l, &w.err);
+    return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : refusal();
+}
+
+static void a_small_index_says_all_that_is_in_it(void **state)
+{
+    (void)state;
+    struct index_series s = { 0 };
+    struct str symbol = STR_EMPTY;
+    assert_true(open_index(index_of((struct index_parts)SMALL_INDEX)));
+    assert_true(r.series_at == 25 && r.series_end == 62 && r.postings_bytes == 70 &&
+                r.names[0].values_count == 2);
+    assert_string_equal(shown_series(&s, 2), "a=x -1..1@8 3..7@6");
+    assert_string_equal(shown_series(&s, 3), "a=y,b=x 10..10@32");
+    assert_string_equal(shown_series(&s, 4), "index: series reference past the series");
+    assert_int_equal(s.labels_count, 0);
+    assert_string_equal(shown_postings(r.source.ops->all(&r.source, &w.arena, &w.err)), "2 3 ");
+    static const char *const pairs[][3] = {
+        { "a", "x", "2 " }, { "a", "y", "3 " }, { "b", "x", "3 " },
+        { "a", "w", "" },   { "a", "xx", "" },  { "a", "z", "" },
+        { "0", "x", "" },   { "aa", "x", "" },  { "c", "x", "" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(pairs); i++)
+        assert_string_equal(equal(pairs[i][0], pairs[i][1]), pairs[i][2]);
+    assert_string_equal(all_but("a", NULL), "2 3 ");
+    assert_string_equal(all_but("a", "x"), "3 ");
+    assert_string_equal(all_but("c", NULL), "");
+    for (uint32_t i = 0; i < 4; i++)
+        assert_true(str_eq(symbol = index_symbol_after(&r, i, symbol), str_of(&"abxy"[i], 1)));
+    assert_null(index_symbol_after(&r, 4, symbol).p);
+    index_series_deinit(&s);
+    index_reader_close(&r);
+    assert_true(!s.symbols && !r.p);
+}
+
+static void in_version_one_references_are_offsets(void **state)
+{
+    (void)state;
+    struct index_series s = { 0 };
+    struct str text;
+    assert_true(open_index(index_of(
+        (struct index_parts){ 1, 1, SMALL_SYMBOLS, "01 0d 13 00 | 01 0f 15 00", "", "00000000" })));
+    assert_string_equal(shown_series(&s, 25), "a=y");
+    assert_string_equal(shown_series(&s, 34), "index: unknown symbol offset");
+    assert_string_equal(shown_series(&s, 34), "index: unknown symbol offset");
+    assert_string_equal(shown_series(&s, 43), "index: series reference past the series");
+    assert_refused(index_symbol(&r, 4, &text, &w.err), ERR_CORRUPT, "index: unknown symbol offset");
+    assert_true(index_symbol(&r, 5, &text, &w.err));
+    assert_refused(index_symbol(&r, 20, &text, &w.err), ERR_CORRUPT,
+                   "index: symbols end inside one");
+    assert_string_equal(shown_postings(r.source.ops->all(&r.source, &w.arena, &w.err)), "");
+    index_series_deinit(&s);
+    index_reader_close(&r);
+}
+
+static void texts_of_one_index_are_not_taken_for_those_of_another(void **state)
+{
+    (void)state;
+    struct index_parts other = SMALL_INDEX;
+    struct index_series s = { 0 };
+    struct label v[2];
+    other.symbols = "00000004 01 'c' 01 'd' 01 'e' 01 'f'";
+    assert_true(open_index(index_of((struct index_parts)SMALL_INDEX)));
+    struct index_reader first = r;
+    assert_true(index_series_read(&first, 2, &s, &w.err) &&
+                index_series_labels(&first, &s, v, &w.err));
+    assert_true(s.texts.of == &first && open_index(index_of(other)));
+    assert_string_equal(shown_series(&s, 2), "c=e -1..1@8 3..7@6");
+    index_series_deinit(&s);
+    index_reader_close(&first);
+    index_reader_close(&r);
+}
+
+static const char *opening(struct str bytes)
+{
+    if (!open_index(bytes))
+        return text_of("%s", w.err.text).p;
+    index_reader_close(&r);
+    return "opens";
+}
+
+static struct str with_toc(struct str bytes, size_t entry, uint64_t v)
+{
+    char *p = arena_alloc(&w.arena, bytes.n), *toc = p + bytes.n - 52;
+    memcpy(p, bytes.p, bytes.n);
+    put_be64(toc + 8 * entry, v);
+    put_be32(toc + 48, crc32c(0, toc, 48));
+    return str_of(p, bytes.n);
+}
+
+static void the_frame_is_checked_at_opening(void **state)
+{
+    (void)state;
+    struct index_parts x = SMALL_INDEX;
+    const struct str good = index_of(x);
+    assert_string_equal(opening(str_sub(good, 0, 56)), "index: invalid size");
+    assert_string_equal(opening(str_sub(good, 0, 57)), "index: read TOC: invalid checksum");
+    assert_string_equal(opening(damaged(good, 3)), "invalid magic number baaad701");
+    assert_string_equal(opening(damaged(good, 14)), "read symbols: index: invalid checksum");
+    assert_string_equal(opening(damaged(good, 141)),
+                        "read postings table: index: invalid checksum");
+    assert_string_equal(opening(with_toc(good, 2, good.n)), "opens");
+    assert_string_equal(opening(with_toc(good, 2, good.n + 1)), "index: series end past the end");
+    assert_string_equal(opening(with_toc(good, 0, good.n + 1)),
+                        "read symbols: index: a section starts past the end");
+    assert_string_equal(opening(with_toc(good, 0, good.n - 7)),
+                        "read symbols: index: a section starts past the end");
+    assert_string_equal(opening(with_toc(good, 0, good.n - 8)),
+                        "read symbols: index: a section ends past the end");
+    /* The lower half of the fourth entry, 24 bytes before the end, as the length of a section. */
+    assert_string_equal(opening(with_toc(with_toc(good, 3, 16), 0, good.n - 24)),
+                        "read symbols: index: invalid checksum");
+    assert_string_equal(opening(with_toc(with_toc(good, 3, 17), 0, good.n - 24)),
+                        "read symbols: index: a section ends past the end");
+    assert_true(open_index(with_toc(good, 4, 133)) && r.postings_bytes == 0);
+    index_reader_close(&r);
+    static const char *const versions[] = { "unknown index file version 0", "opens", "opens",
+                                            "opens", "unknown index file version 4" };
+    for (x.version = 0; x.version < ARRAY_LEN(versions); x.version++)
+        assert_string_equal(opening(index_of(x)), versions[x.version]);
+}
+
+static void symbols_and_the_table_are_checked_at_opening(void **state)
+{
+    (void)state;
+    static const char *const cases[][3] = {
+        { "00000000", "00000000", "opens" },
+        { "00000001 00", "00000001 02 00 01 'x' 00 ff", "opens" },
+        { "000000", "00000000", "index: more symbols than bytes" },
+        { "00000002 00", "00000000", "index: more symbols than bytes" },
+        { "00000001 01", "00000000", "index: symbols end inside one" },
+        { "00000000", "000000", "index: postings table ends inside an entry" },
+        { "00000000", "00000001 02 01 'a' 01 'x'", "index: postings table ends inside an entry" },
+        { "00000000", "00000001 01 01 'a' 01 'x' 00",
+          "index: postings table ends inside an entry" },
+        { "00000000", "00000002 02 01 'b' 01 'x' 00 02 01 'a' 01 'x' 00",
+          "index: postings table is not sorted" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(
+            opening(index_of((struct index_parts){ 2, 16, cases[i][0], "", "", cases[i][1] })),
+            cases[i][2]);
+}
+
+static void a_series_is_checked_when_it_is_read(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "00 00", "" },
+        { "02", "index: series has more labels than bytes" },
+        { "01", "index: series ends inside" },
+        { "01 00 04 00", "index: unknown symbol" },
+        { "01 00 8080808010 00", "index: unknown symbol" },
+        { "00 7f 00 00 00", "index: series ends inside" },
+        { "00 ffffffffffffff7f", "index: series ends inside" },
+        { "00 02 00 00 00 00 00", "index: series ends inside" },
+        { "00 03 02 01 08 01 01 02 01 01 02", " 1..2@8 3..4@9 5..6@10" },
+    };
+    struct index_series s = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_true(open_index(
+            index_of((struct index_parts){ 2, 16, SMALL_SYMBOLS, cases[i][0], "", "00000000" })));
+        assert_string_equal(shown_series(&s, 2), cases[i][1]);
+        index_reader_close(&r);
+    }
+    const struct str good = index_of((struct index_parts)SMALL_INDEX);
+    assert_true(open_index(damaged(good, 34)));
+    assert_string_equal(shown_series(&s, 2), "index: read series: invalid checksum");
+    for (r.n = 48; r.n < 62; r.n++)
+        assert_string_equal(shown_series(&s, 3), "index: series ends past the end");
+    assert_string_equal(shown_series(&s, 3), "a=y,b=x 10..10@32");
+    index_reader_close(&r);
+    index_series_deinit(&s);
+}
+
+static void a_list_is_checked_when_it_is_read(void **state)
+{
+    (void)state;
+    struct index_parts x = SMALL_INDEX;
+    assert_true(open_index(damaged(index_of(x), 95)));
+    assert_string_equal(equal("a", "x"), "read postings: index: invalid checksum");
+    assert_string_equal(all_but("a", NULL), "read postings: index: invalid checksum");
+    assert_string_equal(all_but("a", "x"), "3 ");
+    index_reader_close(&r);
+    x.lists = "00000003 00000002 00000003 | 0000";
+    x.table = "00000003  02 00 00 40  02 01 'a' 01 'x' 54  02 01 'a' 01 'y' 00";
+    assert_true(open_index(index_of(x)));
+    assert_string_equal(shown_postings(r.source.ops->all(&r.source, &w.arena, &w.err)),
+                        "index: postings end inside");
+    assert_string_equal(equal("a", "x"), "index: postings end inside");
+    assert_string_equal(equal("a", "y"), "");
+    r.names[0].end--;
+    assert_string_equal(equal("a", "y"), "index: postings table ends inside an entry");
+    assert_string_equal(all_but("a", "x"), "index: postings table ends inside an entry");
+    index_reader_close(&r);
+}
+
+/* Stops after the third. */
+static bool note_value(void *text, struct str value, uint64_t list_at)
+{
+    struct buf *b = text;
+    buf_printf(b, "%.*s@%u ", STR_ARG(value), (unsigned)list_at);
+    return b->n < 3 * strlen("00@0 ");
+}
+
+static void values_are_found_from_every_32nd(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "", "00@0 01@1 02@2 " },
+        { "3", "30@0 31@1 32@2 " },
+        { "32", "32@2 " },
+        { "6", "60@0 61@1 62@2 " },
+        { "65", "65@5 " },
+        { "311", "" },
+        { "7", "" },
+    };
+    struct buf table = { 0 };
+    buf_printf(&table, "%08x", 66 + 33);
+    for (unsigned i = 0; i < 66 + 33; i++)
+        buf_printf(&table, " 02 01 '%c' 02 '%02u' %02x", i < 66 ? 'a' : 'b', i % 66, i % 10);
+    assert_true(
+        open_index(index_of((struct index_parts){ 2, 16, "00000000", "", "", taken(&table) })));
+    assert_true(r.names[0].samples_count == 4 && r.names[1].samples_count == 2);
+    assert_text(r.names[0].samples[1].value, "32");
+    assert_text(r.names[0].samples[3].value, "65");
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        assert_true(index_values(&r, STR("a"), str_c(cases[i][0]), note_value, &b, &w.err));
+        assert_string_equal(taken(&b), cases[i][1]);
+    }
+    index_reader_close(&r);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_small_index_says_all_that_is_in_it),
+        CLAIM(in_version_one_references_are_offsets),
+        CLAIM(texts_of_one_index_are_not_taken_for_those_of_another),
+        CLAIM(the_frame_is_checked_at_opening),
+        CLAIM(symbols_and_the_table_are_checked_at_opening),
+        CLAIM(a_series_is_checked_when_it_is_read),
+        CLAIM(a_list_is_checked_when_it_is_read),
+        CLAIM(values_are_found_from_every_32nd),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,277 @@
+/* Samples out of chunks and into them: deleted, merged, cut, settled. */
+#include "unit/tsdb/block/given.h"
+
+#include "tsdb/block/chunkenc/chunk.h"
+
+static struct interval holes[] = { { 20, 30 }, { 50, 50 } };
+static const struct intervals gone = { holes, 2, 2 };
+
+static const char *shown_list(struct chunk_list *l)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < l->n; i++)
+        assert_true(show_chunk(&b, &l->v[i], &w.err));
+    chunk_list_deinit(l);
+    assert_true(!l->v && !l->n && !l->capacity);
+    return taken(&b);
+}
+
+static struct encoded_chunk cut_short(struct encoded_chunk c)
+{
+    c.bytes.n--;
+    return c;
+}
+
+static void decoding_appends_what_is_in_range_and_not_deleted(void **state)
+{
+    (void)state;
+    static const char *const chunks[] = {
+        "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9",
+        "9=h1 10=h2 20=h3 60=h4 61=h5",
+        "10=F1 50=F2 51=F3",
+        "20=1 21=2",
+        "20=h1 21=h2",
+        "11=stale",
+    };
+    struct raw_samples s = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(chunks); i++) {
+        const struct encoded_chunk c = chunk_of(chunks[i]);
+        assert_true(raw_decode(&c, 10, 60, &gone, &w.arena, &s, &w.err));
+    }
+    assert_string_equal(shown_samples(&s),
+                        "10=2 19=3 31=6 60=8 10=h2,on 60=h4,on 10=F1 51=F3 11=stale");
+    raw_samples_deinit(&s);
+    assert_true(!s.v && !s.n);
+}
+
+static void a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged(void **state)
+{
+    (void)state;
+    const struct {
+        struct encoded_chunk chunk;
+        enum err_code code;
+        const char *text;
+    } cases[] = {
+        { { 1, 2, 9, STR("") }, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (9)" },
+        { cut_short(chunk_of("1=1 2=2")), ERR_CORRUPT, "chunk ends inside a sample" },
+        { cut_short(chunk_of("1=h1 2=h2")), ERR_CORRUPT, "histogram chunk: ends inside a sample" },
+        { { 1, 2, CHUNK_HISTOGRAM, STR("") },
+          ERR_CORRUPT,
+          "histogram chunk: shorter than its header" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct chunk_list in = chunks_of(STR("0=1 1=1|2=1 3=1")), out = { .arena = &w.arena };
+        assert_refused(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err),
+                       cases[i].code, cases[i].text);
+        chunk_list_borrow(&in, &cases[i].chunk);
+        assert_refused(chunks_settle(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
+                       cases[i].text);
+        assert_string_equal(shown_list(&out), "");
+        chunk_list_deinit(&in);
+    }
+}
+
+static struct raw_samples decoded(const char *text)
+{
+    struct chunk_list l = chunks_of(str_c(text));
+    struct raw_samples s = { 0 };
+    for (size_t i = 0; i < l.n; i++)
+        assert_true(raw_decode(&l.v[i], 1, 9, NULL, &w.arena, &s, &w.err));
+    chunk_list_deinit(&l);
+    return s;
+}
+
+static void the_first_run_wins_and_a_switch_of_source_may_be_a_reset(void **state)
+{
+    (void)state;
+    static const char *const cases[][3] = {
+        { "1=1 3=1 5=1", "2=2 3=2 4=2 6=2 7=2", "1=1 2=2 3=1 4=2 5=1 6=2 7=2" },
+        { "2=1 3=1", "1=2 2=2", "1=2 2=1 3=1" },
+        { "1=1", "", "1=1" },
+        { "", "", "" },
+        { "0=h1 1=h1 2=h2 5=h5 6=h6", "0=f1 3=f3 4=f4",
+          "1=h1,on 2=h2,on 3=f3 4=f4,on 5=h5 6=h6,on" },
+        { "0=h1 2=h2", "0=h1 1=h1", "1=h1,on 2=h2" },
+        { "1=H1 3=H3", "2=F2", "1=H1 2=F2 3=H3" },
+    };
+    struct raw_samples out = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct raw_samples x = decoded(cases[i][0]), y = decoded(cases[i][1]);
+        const char *before = shown_samples(&y);
+        raw_merge(&x, &y, &w.arena, &out);
+        assert_string_equal(shown_samples(&out), cases[i][2]);
+        assert_string_equal(shown_samples(&y), before);
+        raw_samples_deinit(&x);
+        raw_samples_deinit(&y);
+    }
+    raw_samples_deinit(&out);
+}
+
+/* A chunk of one of these floats has 11 bytes, of two 13; one of these histograms takes 16, two 18. */
+static void chunks_end_at_a_limit_at_another_kind_and_at_a_reset(void **state)
+{
+    (void)state;
+    static const struct {
+        struct raw_limits limits;
+        const char *chunks;
+    } cases[] = {
+        { { 0 }, "" },
+        { { 0 }, "1=1 2=2|3=h1 4=h2,on|5=f2 6=f3,on|7=3 8=4" },
+        { { 0 }, "1=h2 2=h3,on|3=h1 4=h1,on|5=H1 6=H0" },
+        { { .samples = 2 }, "1=1 2=2|3=3 4=4|5=5|6=H1 7=H2|8=H3" },
+        { { .samples = 1 }, "1=1|2=2" },
+        { { .float_bytes = 10 }, "1=1|2=1|3=H1 4=H1" },
+        { { .float_bytes = 11 }, "1=1 2=1|3=1" },
+        { { .histogram_bytes = 16 }, "1=H1|2=H1|3=1 4=2 5=3 6=4" },
+        { { .histogram_bytes = 17 }, "1=H1 2=H1|3=H1" },
+        { { .histogram_bytes = 1, .histogram_samples = 2 }, "1=H1 2=H1 3=H1|4=H1" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf plain = { 0 }, got = { 0 };
+        for (const char *c = cases[i].chunks; *c; c += *c == ',' ? strlen(",on") : 1)
+            buf_byte(&plain, *c == '|' || *c == ',' ? ' ' : *c);
+        struct raw_samples s = samples_of(str_c(taken(&plain)));
+        assert_true(raw_encode(&s, cases[i].limits, show_chunk, &got, &w.err));
+        assert_string_equal(taken(&got), cases[i].chunks);
+        raw_samples_deinit(&s);
+    }
+}
+
+static void the_chunk_of_a_reset_says_so(void **state)
+{
+    (void)state;
+    struct chunk_list l = chunks_of(STR("1=h2 2=h1 3=H1"));
+    assert_int_equal(l.n, 3);
+    assert_true(l.v[0].bytes.p[2] == '\0' && l.v[1].bytes.p[2] == '\x80' &&
+                l.v[2].bytes.p[2] == '\xc0');
+    chunk_list_deinit(&l);
+}
+
+static void without_a_limit_a_chunk_takes_what_its_count_can_say(void **state)
+{
+    (void)state;
+    struct raw_samples s = { 0 };
+    struct chunk_list l = { .arena = &w.arena };
+    for (int64_t t = 0; t < 65536; t++)
+        raw_samples_push(&s, &(struct raw_sample){ .t = t });
+    assert_true(raw_encode(&s, (struct raw_limits){ 0 }, chunk_list_add, &l, &w.err));
+    assert_true(l.n == 2 && l.v[0].maxt == 65534 && l.v[1].mint == 65535);
+    raw_samples_deinit(&s);
+    chunk_list_deinit(&l);
+}
+
+static void a_visitor_that_refuses_is_shown_no_more(void **state)
+{
+    (void)state;
+    struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
+    for (size_t n = 0; n < 5; n++) {
+        size_t left = n;
+        assert_refused(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err), ERR_LIMIT,
+                       "enough");
+        assert_int_equal(left, SIZE_MAX);
+    }
+    raw_samples_deinit(&s);
+}
+
+static void deleted_samples_leave_their_chunk_whole(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "-5=1 20=2 40=3 50=4", "-5=1 40=3" },
+        { "20=1 30=2", "" },
+        { "10=h1 20=h2 40=h3", "10=h1 40=h3,on" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct encoded_chunk c = chunk_of(cases[i][0]);
+        struct buf b = { 0 };
+        assert_true(chunk_without(&c, &gone, show_chunk, &b, &w.err));
+        assert_string_equal(taken(&b), cases[i][1]);
+    }
+}
+
+/* In [10, 90]; what is encoded again is cut after two samples, which shows it. */
+static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "", "" },
+        { "88=3 89=3 90=3|13=2 14=2 15=2|10=1 11=1 12=1",
+          "10=1 11=1 12=1|13=2 14=2 15=2|88=3 89=3 90=3" },
+        { "8=1 9=1|91=1 92=1", "" },
+        { "9=1 10=2|90=3 91=4", "10=2|90=3" },
+        { "9=1 10=1 11=1 12=1|88=2 89=2 90=2 91=2", "10=1 11=1|12=1|88=2 89=2|90=2" },
+        { "12=2 13=2|10=1 11=1 12=1", "10=1 11=1|12=1 13=2" },
+        { "10=1 11=1 12=1|20=2|10=1 11=1 12=1|10=1 11=1 12=1", "10=1 11=1 12=1|20=2" },
+        { "10=1 11=1 12=1|10=2 11=2 12=2", "10=1 11=1|12=1" },
+        { "10=1 12=1|10=2 11=2", "10=2 11=2|12=1" },
+        { "10=1 11=1|10=2 12=2", "10=1 11=1|12=2" },
+        { "10=1 40=1|20=2|30=3 50=3|50=4 60=4|61=5 62=5 63=5",
+          "10=1 20=2|30=3 40=1|50=3 60=4|61=5 62=5 63=5" },
+        { "10=h1 12=h3|11=1", "10=h1|11=1|12=h3" },
+    };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+        struct arena other;
+        arena_init(&other, ARENA_NO_LIMIT);
+        struct chunk_list in = chunks_of(str_c(cases[i / 2][0])),
+                          out = { .arena = i % 2 ? &other : &w.arena };
+        assert_true(chunks_settle(&in, 10, 90, (struct raw_limits){ .samples = 2 }, &out, &w.err));
+        if (i / 2 == 1)
+            assert_int_equal(out.v[0].bytes.p == in.v[0].bytes.p, out.arena == in.arena);
+        assert_string_equal(shown_list(&out), cases[i / 2][1]);
+        chunk_list_deinit(&in);
+        arena_deinit(&other);
+    }
+}
+
+static void last_wins(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
+                      struct raw_samples *out)
+{
+    buf_printf(&w.forgotten, "(%s)+(%s) ", shown_samples(x), shown_samples(y));
+    raw_merge(y, x, a, out);
+}
+
+static void another_merger_is_given_the_run_and_each_next_chunk(void **state)
+{
+    (void)state;
+    struct chunk_list in = chunks_of(STR("3=3|2=2 3=2|1=1 2=1|0=1|1=1 2=1")),
+                      out = { .arena = &w.arena };
+    assert_true(chunks_settle_with(last_wins, &in, 1, 9, RAW_MERGE_LIMITS, &out, &w.err));
+    assert_string_equal(taken(&w.forgotten),
+                        "()+(1=1 2=1) (1=1 2=1)+(2=2 3=2) (1=1 2=2 3=2)+(3=3) ");
+    assert_string_equal(shown_list(&out), "1=1 2=2 3=3");
+    assert_string_equal(shown_list(&in), "1=1 2=1|2=2 3=2|3=3");
+}
+
+static void columns_lose_deleted_samples_from_a_place_on(void **state)
+{
+    (void)state;
+    struct columns c = { 0 };
+    for (int64_t t = 20; t <= 60; t += 10) {
+        columns_push(&c, t, (double)t);
+        columns_push_histogram(&c, t, histogram_of(text_of("count=%lld", (long long)t)));
+    }
+    columns_drop_intervals(&c, 0, 0, NULL);
+    columns_drop_intervals(&c, 1, 2, &gone);
+    assert_string_equal(shown_columns(&c), "20=20 40=40 60=60 20=f20 30=f30 40=f40 60=f60");
+    columns_drop_intervals(&c, 0, 0, &(struct intervals){ holes, 1, 1 });
+    assert_string_equal(shown_columns(&c), "40=40 60=60 40=f40 60=f60");
+    columns_deinit(&c);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(decoding_appends_what_is_in_range_and_not_deleted),
+        CLAIM(a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged),
+        CLAIM(the_first_run_wins_and_a_switch_of_source_may_be_a_reset),
+        CLAIM(chunks_end_at_a_limit_at_another_kind_and_at_a_reset),
+        CLAIM(the_chunk_of_a_reset_says_so),
+        CLAIM(without_a_limit_a_chunk_takes_what_its_count_can_say),
+        CLAIM(a_visitor_that_refuses_is_shown_no_more),
+        CLAIM(deleted_samples_leave_their_chunk_whole),
+        CLAIM(only_what_overlaps_or_reaches_out_is_encoded_again),
+        CLAIM(another_merger_is_given_the_run_and_each_next_chunk),
+        CLAIM(columns_lose_deleted_samples_from_a_place_on),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,45 @@
+/* Names of blocks. */
+#include "unit/tsdb/block/fixture.h"
+
+#include "tsdb/block/ulid.h"
+
+static void a_new_name_begins_with_its_time_and_goes_on_by_chance(void **state)
+{
+    (void)state;
+    struct rng r;
+    struct ulid back;
+    rng_seed(&r, 1);
+    const struct ulid a = ulid_new(32 * 32 + 31, &r), b = ulid_new(32 * 32 + 31, &r),
+                      last = ulid_new(0xffffffffffff, &r);
+    assert_memory_equal(a.text, "000000010Z", 10);
+    assert_memory_equal(last.text, "7ZZZZZZZZZ", 10);
+    assert_true(ulid_time(&a) == 32 * 32 + 31 && ulid_time(&last) == 0xffffffffffff &&
+                !ulid_eq(&a, &b));
+    memset(&back, 'x', sizeof back);
+    assert_true(ulid_parse(ulid_str(&last), &back));
+    assert_string_equal(back.text, last.text);
+    assert_int_equal(ulid_time(&(struct ulid){ "00000001?2" }), 32 * 32 + 2);
+}
+
+static void only_26_characters_of_the_alphabet_are_a_name(void **state)
+{
+    (void)state;
+    static const struct str bad[] = {
+        STR_INIT("0000000000000000000000000"),   STR_INIT("000000000000000000000000000"),
+        STR_INIT("80000000000000000000000000"),  STR_INIT("/0000000000000000000000000"),
+        STR_INIT("0000000000000000000000000U"),  STR_INIT("0000000000000000000000000a"),
+        STR_INIT("0000000000000000000000000\0"),
+    };
+    struct ulid u;
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++)
+        assert_false(ulid_parse(bad[i], &u));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(a_new_name_begins_with_its_time_and_goes_on_by_chance),
+        CLAIM(only_26_characters_of_the_alphabet_are_a_name),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

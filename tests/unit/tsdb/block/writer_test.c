@@ -1,0 +1,166 @@
+/* Writing an index, byte by byte, and a block, whole or not at all. */
+#include "unit/tsdb/block/given.h"
+
+#include "tsdb/block/chunkenc/aggr.h"
+
+/* ---- the index ---- */
+
+static const struct str symbols[] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("x"), STR_INIT("y") };
+
+static bool begin_index(struct index_writer *x)
+{
+    if (!index_writer_open(x, w.fs, STR("index"), &w.err))
+        return false;
+    index_writer_symbols(x, symbols, ARRAY_LEN(symbols));
+    return true;
+}
+
+static bool write_small_index(void)
+{
+    static const uint32_t first[] = { 0, 2 }, second[] = { 0, 3, 1, 2 };
+    static const struct index_chunk chunks[] = { { -1, 1, 8 }, { 3, 7, 6 }, { 10, 10, 32 } };
+    struct index_writer x;
+    return begin_index(&x) && index_writer_series(&x, first, 1, chunks, 2, &w.err) &&
+           index_writer_series(&x, second, 2, chunks + 2, 1, &w.err) &&
+           index_writer_finish(&x, &w.err);
+}
+
+static void an_index_has_the_bytes_of_its_format(void **state)
+{
+    (void)state;
+    assert_true(each_fault_is_told(write_small_index) > 6);
+    assert_bytes(file(STR("index")), index_of((struct index_parts)SMALL_INDEX));
+    assert_string_equal(listing("."), "index ");
+}
+
+static void series_and_chunks_must_ascend(void **state)
+{
+    (void)state;
+    static const struct {
+        uint32_t symbols[6];
+        size_t labels;
+        struct index_chunk chunks[2];
+        const char *refusal;
+    } cases[] = {
+        { { 0, 2, 1, 3 }, 2, { { 1, 1, 8 }, { 2, 2, 9 } }, NULL },
+        { { 0, 3 }, 1, { { 1, 1, 8 }, { 2, 2, 9 } }, NULL },
+        { { 0, 2, 1, 2, 2, 0 }, 3, { { 1, 1, 8 }, { 2, 2, 9 } }, NULL },
+        { { 0, 2, 1, 2, 3, 3 }, 2, { { 1, 1, 8 }, { 2, 2, 9 } }, "index: series are out of order" },
+        { { 0, 2, 3, 3 }, 1, { { 1, 1, 8 }, { 2, 2, 9 } }, "index: series are out of order" },
+        { { 0, 2, 1, 1 }, 2, { { 1, 1, 8 }, { 2, 2, 9 } }, "index: series are out of order" },
+        { { 0, 1, 3, 3 }, 2, { { 1, 1, 8 }, { 2, 2, 9 } }, "index: series are out of order" },
+        { { 0, 3 }, 1, { { 1, 0, 8 }, { 2, 2, 9 } }, "index: chunks of a series are out of order" },
+        { { 0, 3 }, 1, { { 1, 2, 8 }, { 2, 2, 9 } }, "index: chunks of a series are out of order" },
+    };
+    static const uint32_t first[] = { 0, 2, 1, 2 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct index_writer x;
+        assert_true(begin_index(&x) && index_writer_series(&x, first, 2, NULL, 0, &w.err));
+        const bool ok =
+            index_writer_series(&x, cases[i].symbols, cases[i].labels, cases[i].chunks, 2, &w.err);
+        assert_string_equal(ok ? "" : w.err.text, cases[i].refusal ? cases[i].refusal : "");
+        assert_true(ok || w.err.code == ERR_CORRUPT);
+        index_writer_abandon(&x);
+    }
+}
+
+static void the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib(void **state)
+{
+    (void)state;
+    static const uint32_t labels[] = { 0, 2, 1, 2 };
+    struct index_writer x;
+    assert_true(begin_index(&x) && index_writer_series(&x, labels, 0, NULL, 0, &w.err));
+    x.out.at = (uint64_t)UINT32_MAX * 16 - x.out.pending.n;
+    assert_true(index_writer_series(&x, labels, 1, NULL, 0, &w.err));
+    assert_refused(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT,
+                   "index: past 64 GiB");
+    index_writer_abandon(&x);
+}
+
+static void an_error_of_the_file_is_told_with_the_next_series(void **state)
+{
+    (void)state;
+    struct index_writer x;
+    assert_true(begin_index(&x));
+    x.out.buffer_bytes = 1;
+    w.calls_to_fault = 1;
+    assert_refused(index_writer_series(&x, NULL, 0, NULL, 0, &w.err), ERR_IO, "fault");
+    index_writer_abandon(&x);
+}
+
+/* ---- the block ---- */
+
+static const char series[] = "a=1: 1=1 2=2|3=h1 4=h2 5=h3|6=f1; a=2:; a=3: 7=1; b=1: 8=1";
+
+static bool write_whole_block(void)
+{
+    struct block_meta meta = { .ulid = ulid_of('A'), .maxt = 9, .level = 1 };
+    bool written = false;
+    empty_folder("d");
+    const bool ok = write_block(&meta, series, &written);
+    if (!ok)
+        assert_null(strstr(listing("d"), "tmp"));
+    return ok && written;
+}
+
+static void a_block_is_durable_or_leaves_nothing(void **state)
+{
+    (void)state;
+    assert_true(each_fault_is_told(write_whole_block) > 20);
+    memfs_crash(w.disk, NULL);
+    assert_string_equal(listing("d"), ULID("A") " ");
+    assert_string_equal(listing("d/" ULID("A")), "chunks index meta.json tombstones ");
+    struct block *b = opened('A');
+    assert_string_equal(shown_block(b),
+                        "a=1: 1=1 2=2|3=h1 4=h2,on 5=h3,on|6=f1; a=3: 7=1; b=1: 8=1");
+    block_release(b);
+}
+
+static void what_is_written_is_counted(void **state)
+{
+    (void)state;
+    struct block_meta meta = { .ulid = ulid_of('A') };
+    bool written;
+    assert_true(write_block(&meta, series, &written));
+    /* The second series: 14 bytes to its place, a length, 7 bytes, a checksum. */
+    const struct block_stats wanted = { 8, 4, 4, 3, 5, 0, 26, 6 + chunk_of("6=f1").bytes.n };
+    assert_memory_equal(&meta.stats, &wanted, sizeof wanted);
+}
+
+static void windows_of_aggregates_are_neither_floats_nor_histograms(void **state)
+{
+    (void)state;
+    struct block_meta meta = { .ulid = ulid_of('A') };
+    const struct encoded_chunk c = { 1, 2, CHUNK_AGGR, bytes_of("02 01 0001 00 00 00 00") };
+    struct block_writer x;
+    bool written;
+    assert_true(block_writer_open(&x, w.fs, STR("."), &meta.ulid, symbols, 4, &w.err));
+    assert_true(block_writer_series(&x, (const uint32_t[]){ 0, 2 }, 1, &c, 1, &w.err));
+    assert_true(block_writer_finish(&x, &meta, &written, &w.err) && written);
+    assert_true(meta.stats.samples == 1 && meta.stats.float_samples == 0 &&
+                meta.stats.histogram_samples == 0);
+}
+
+static void without_a_sample_there_is_no_block(void **state)
+{
+    (void)state;
+    struct block_meta meta = { .ulid = ulid_of('A') };
+    bool written = true;
+    assert_true(write_block(&meta, "a=1:", &written) && !written);
+    assert_string_equal(listing("d"), "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CLAIM(an_index_has_the_bytes_of_its_format),
+        CLAIM(series_and_chunks_must_ascend),
+        CLAIM(the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib),
+        CLAIM(an_error_of_the_file_is_told_with_the_next_series),
+        CLAIM(a_block_is_durable_or_leaves_nothing),
+        CLAIM(what_is_written_is_counted),
+        CLAIM(windows_of_aggregates_are_neither_floats_nor_histograms),
+        CLAIM(without_a_sample_there_is_no_block),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

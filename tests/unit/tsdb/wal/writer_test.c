@@ -1,0 +1,516 @@
+/* tsdb/wal: where records go, to the byte; what is tried when the disk refuses; what a reader says of damage; times by place. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "base/wire/crc.h"
+#include "lib/memfs.h"
+#include "tsdb/wal/checkpoint_int.h"
+#include "tsdb/wal/record_int.h"
+#include "unit/tsdb/hex.h"
+
+#define PAGE WAL_PAGE_BYTES
+#define ROOM (WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER)
+#define MIB  (1u << 20)
+
+static struct memfs *disk;
+static struct fs *fs;
+static struct wal w;
+static struct buf bytes;
+static struct err err;
+
+static int setup(void **state)
+{
+    (void)state;
+    disk = memfs_new();
+    fs = memfs_fs(disk);
+    w.file = NULL;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    if (w.file)
+        wal_close(&w);
+    memfs_free(disk);
+    buf_deinit(&bytes);
+    return 0;
+}
+
+static void start(struct wal_options o)
+{
+    if (w.file)
+        wal_close(&w);
+    assert_true(fs_remove_tree(fs, STR("w"), &err) && wal_open(&w, fs, STR("w"), &o, &err));
+}
+
+static bool put(size_t n)
+{
+    buf_reset(&bytes);
+    buf_fill(&bytes, 'x', n);
+    return wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, NULL }, 1, &err);
+}
+
+static void assert_place(void (*ask)(struct wal *w, uint32_t *segment, uint64_t *offset),
+                         uint32_t segment, uint64_t offset)
+{
+    uint32_t s = UINT32_MAX;
+    uint64_t o = UINT64_MAX;
+    ask(&w, &s, &o);
+    assert_int_equal(s, segment);
+    assert_int_equal(o, offset);
+}
+
+static void a_record_goes_to_the_next_segment_only_if_it_does_not_fit(void **state)
+{
+    static const struct {
+        size_t first, second;
+        uint32_t segment, end;
+    } cases[] = {
+        { 0, 0, 0, 14 },
+        { ROOM - 7, 1, 0, PAGE + 8 }, /* an empty fragment ends the page */
+        { ROOM - 6, 1, 0, PAGE + 8 },
+        { ROOM - 8, 1, 0, PAGE },
+        { 1, 3 * ROOM - 8, 0, 3 * PAGE },
+        { 1, 3 * ROOM - 7, 1, 3 * PAGE - 7 },
+        { ROOM + 1, 2 * ROOM - 8, 0, 3 * PAGE },
+        { ROOM + 1, 2 * ROOM - 7, 1, 2 * PAGE - 7 },
+        { 2 * ROOM, ROOM, 0, 3 * PAGE },
+        { 3 * ROOM, 0, 1, 7 },
+        { 4 * ROOM, 1, 1, 8 },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        start((struct wal_options){ .segment_bytes = 3 * PAGE });
+        assert_true(put(cases[i].first) && put(cases[i].second));
+        assert_place(wal_written, cases[i].segment, cases[i].end);
+        assert_true(w.stats.records == 2 && w.stats.bytes == memfs_bytes(disk) &&
+                    w.current_segment == cases[i].segment);
+    }
+}
+
+static void a_log_that_nobody_needs_yet_is_written_in_pieces(void **state)
+{
+    (void)state;
+    start((struct wal_options){ .write_bytes = 30 });
+    assert_true(w.segment_bytes == 128 * MIB && w.pending_max_bytes == 256 * MIB);
+    assert_true(put(15) && put(0) && wal_flush(&w, &err) && put(16));
+    assert_place(wal_written, 0, 29);
+    assert_place(wal_position, 0, 52);
+    assert_true(put(0));
+    assert_place(wal_written, 0, 59);
+    assert_true(wal_flush(&w, &err));
+    assert_int_equal(memfs_writes(disk), 2);
+}
+
+static void what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal(void **state)
+{
+    (void)state;
+    start((struct wal_options){ .pending_max_bytes = 30 });
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 6 });
+    assert_true(put(8) && w.is_stalled);
+    assert_false(put(9));
+    assert_int_equal(err.code, ERR_LIMIT);
+    assert_string_equal(err.text, "write to WAL: write: input/output error");
+    assert_true(put(8));
+    err = (struct err){ 0 };
+    assert_false(wal_maintain(&w, &err));
+    assert_string_equal(err.text, "write: input/output error");
+    err = (struct err){ 0 };
+    assert_false(checkpoint_put(&w, (struct wal_item){ STR("x"), WAL_PLAIN, NULL }, &err));
+    assert_false(wal_cut(&w, &err));
+    assert_string_equal(err.text, "write: input/output error");
+    assert_true(w.stats.failed_writes == 6 && w.stats.records == 2);
+    assert_true(put(100) && !w.is_stalled);
+    assert_place(wal_written, 0, PAGE + 107);
+}
+
+static void a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back(void **state)
+{
+    (void)state;
+    start((struct wal_options){ .segment_bytes = PAGE });
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1 });
+    assert_true(put(4 * MIB));
+    for (int i = 0; i < 4; i++)
+        assert_true(put(1) && w.is_stalled && w.segment == 0);
+    assert_true(put(1) && !w.is_stalled && w.pending.capacity == 0);
+    assert_true(put(1) && w.segment == 1 && w.pending.capacity > 0);
+}
+
+static void a_segment_that_cannot_be_begun_makes_the_last_one_longer(void **state)
+{
+    (void)state;
+    start((struct wal_options){ .segment_bytes = PAGE });
+    assert_true(fs->mkdir(fs, STR("w/00000001"), &err) && put(ROOM) && put(1));
+    assert_place(wal_written, 0, PAGE + 8);
+    assert_int_equal(w.stats.failed_writes, 1);
+    assert_false(wal_cut(&w, &err));
+    assert_string_equal(err.text, "open w/00000001: is a directory");
+}
+
+static void eight_finished_segments_wait_for_their_sync_and_no_more(void **state)
+{
+    (void)state;
+    start((struct wal_options){ 0 });
+    for (uint64_t i = 1; i <= 10; i++) {
+        assert_true(wal_cut(&w, &err));
+        assert_int_equal(memfs_syncs(disk), i > 8 ? i - 8 : 0);
+    }
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_sync_at = 1 });
+    assert_true(wal_maintain(&w, &err) && wal_maintain(&w, &err) && wal_cut(&w, &err));
+    assert_true(memfs_syncs(disk) == 10 && w.stats.syncs == 9);
+    wal_close(&w);
+    assert_int_equal(memfs_syncs(disk), 12);
+
+    /* Those of an earlier process are synced once, as far as they are there. */
+    assert_true(wal_open(&w, fs, STR("w"), NULL, &err) && wal_truncate(&w, 9, &err));
+    assert_true(w.finished_count == 3 && w.finished[0].sum.segment == 9);
+    memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
+    assert_false(wal_maintain(&w, &err));
+    assert_string_equal(err.text, "memfs w/00000009: input/output error");
+    assert_false(wal_truncate(&w, 9, &err));
+    assert_true(w.stats.truncations == 2 && w.stats.failed_truncations == 1);
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_sync_at = 2 });
+    assert_false(wal_maintain(&w, &err));
+    assert_true(wal_maintain(&w, &err) && wal_maintain(&w, &err));
+    assert_int_equal(memfs_syncs(disk), 12 + 4);
+}
+
+static void a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter(void **state)
+{
+    static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+                      other[] = "qwertyuiopasdfghjklzxcvbnm0192837465";
+    (void)state;
+    for (enum wal_compression how = WAL_SNAPPY; how <= WAL_ZSTD; how += WAL_SNAPPY) {
+        buf_reset(&bytes);
+        buf_fill(&bytes, '-', 100);
+        assert_ptr_equal(wal_pack(STR(""), how, &bytes).bounds, NULL);
+        assert_ptr_equal(wal_pack(str_of(same, 31), how, &bytes).bytes.p, same);
+        assert_ptr_equal(wal_pack(str_c(other), how, &bytes).bytes.p, other);
+        assert_ptr_equal(wal_pack(str_c(same), WAL_PLAIN, &bytes).bytes.p, same);
+        assert_int_equal(bytes.n, 100);
+        const struct wal_item item = wal_pack(str_c(same), how, &bytes);
+        assert_true(item.compression == how && item.bytes.p == bytes.p + 100 &&
+                    item.bytes.n == bytes.n - 100 && item.bytes.n < 32);
+    }
+}
+
+static void the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep(void **state)
+{
+    (void)state;
+    memfs_put(disk, STR("w/a"), STR("1"));
+    memfs_put(disk, STR("w/b/c"), STR("12"));
+    memfs_put(disk, STR("w/b/d/e"), STR("1234"));
+    assert_int_equal(wal_dir_bytes(fs, STR("w")), 3);
+    assert_int_equal(wal_dir_bytes(fs, STR("none")), 0);
+}
+
+/* ---- reading ---- */
+
+/* Words: TYPE:TEXT is a fragment of that first byte, in hex; = fills the page but for so many bytes; anything else is hex. */
+static void give_segment(uint32_t number, const char *text)
+{
+    struct str word;
+    buf_reset(&bytes);
+    for (struct str rest = str_c(text); str_split(&rest, ' ', &word);) {
+        const bool is_fragment = str_contains(word, STR(":")), fills = str_starts(word, STR("="));
+        const size_t n =
+            fills ? ROOM - bytes.n % PAGE - (size_t)(word.p[1] - '0') : str_from(word, 3).n;
+        buf_unhex(&bytes,
+                  fills ? "01" : PATH("%.*s", STR_ARG(is_fragment ? str_sub(word, 0, 2) : word)).p);
+        if (!is_fragment && !fills)
+            continue;
+        buf_be16(&bytes, (uint16_t)n);
+        buf_be32(&bytes, 0);
+        if (fills)
+            buf_fill(&bytes, '=', n);
+        else
+            buf_str(&bytes, str_from(word, 3));
+        put_be32(bytes.p + bytes.n - n - 4, crc32c(0, bytes.p + bytes.n - n, n));
+    }
+    memfs_put(disk, WAL_SEGMENT_PATH(STR("w"), number), buf_view(&bytes));
+}
+
+/* Each record with its place and its type; then the damage, and what a repair would keep. */
+static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
+{
+    struct wal_reader r;
+    struct str record;
+    bool got, ok = wal_reader_open(&r, fs, STR("w"), first, last, offset, &err);
+    buf_reset(&bytes);
+    if (!ok)
+        return err.text;
+    while ((ok = wal_reader_next(&r, &record, &got, &err)) && got)
+        buf_printf(&bytes, "%.*s@%u:%d-%d ", STR_ARG(str_sub(record, 0, 3)), r.segment,
+                   (int)r.record_at, (int)r.record_end);
+    assert_false(got);
+    if (!ok)
+        buf_printf(&bytes, "| %s | %u:%d", err.text, r.segment, (int)r.record_end);
+    wal_reader_close(&r);
+    wal_reader_close(&r);
+    return buf_view(&bytes).p;
+}
+
+static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void **state)
+{
+#define AT "| corruption in segment w/00000001 at "
+    static const char *const cases[][2] = {
+        { "", "" },
+        { "01:b 02:c 03:d 04:e 09: 01:f", "b@1:0-8 cde@1:8-32 @1:32-39 f@1:39-47 " },
+        { "=6 000000000000 01:b", "===@1:0-32762 b@1:32768-32776 " },
+        { "=7 02: 04:b", "===@1:0-32761 b@1:32761-32776 " },
+        { "01:b 0100", "b@1:0-8 @1:8-15 " }, /* a segment ends as if zeros followed */
+        { "=6 01", "===@1:0-32762 " AT "32768: unexpected non-zero byte in padded page | 1:32762" },
+        { "01:b 000001", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
+        { "01:b 08", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
+        { "01:b 05:c", "b@1:0-8 " AT "8: unexpected record type 5 | 1:8" },
+        { "017ffa", AT "0: invalid record size 32762 | 1:0" },
+        { "01000100000001 00", AT "8: unexpected checksum 527d5351, expected 1 | 1:0" },
+        { "02:b 01:c", AT "8: unexpected full record | 1:0" },
+        { "02:b 02:c", AT "8: unexpected first record | 1:0" },
+        { "03:b", AT "0: unexpected middle record, dropping buffer | 1:0" },
+        { "01:b 04:c", "b@1:0-8 " AT "8: unexpected last record, dropping buffer | 1:8" },
+        { "01:b 02:c", "b@1:0-8 " AT "32768: last record is torn | 1:8" },
+    };
+#undef AT
+    (void)state;
+    give_segment(0, "01:a");
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        give_segment(1, cases[i][0]);
+        assert_string_equal(read_all(0, 1, 0), PATH("a@0:0-8 %s", cases[i][1]).p);
+    }
+    give_segment(1, "09:b");
+    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| 1:0")));
+    give_segment(1, "01:b 11:c");
+    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| 1:8")));
+    assert_true(str_ends(str_c(read_all(1, 1, 8)), STR("| 1:8")));
+    assert_string_equal(read_all(1, 0, 0), "");
+    assert_string_equal(read_all(2, 2, 0),
+                        "open WAL segment: 2: open w/00000002: no such file or directory");
+    give_segment(1, "01:b 01:c");
+    assert_string_equal(
+        read_all(1, 2, 8),
+        "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
+}
+
+static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
+{
+    struct wal_reader r;
+    struct str record;
+    bool got;
+    (void)state;
+    give_segment(
+        0,
+        "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d"); /* what is read ahead from b on ends behind c */
+    assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
+    while (r.offset < 8 * PAGE)
+        assert_true(wal_reader_next(&r, &record, &got, &err) && got);
+    struct fs_file *f;
+    assert_true(fs->open(fs, STR("w/00000000"), FS_WRITE, &f, &err) &&
+                fs->truncate(fs, f, 0, &err));
+    fs->close(fs, f);
+    assert_false(wal_reader_next(&r, &record, &got, &err));
+    assert_string_equal(err.text,
+                        "corruption in segment w/00000000 at 262144: last record is torn");
+    wal_reader_close(&r);
+}
+
+static void the_type_of_a_record_shows_unless_zstd_has_packed_it(void **state)
+{
+    static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
+        const struct wal_item item =
+            wal_pack(STR("abbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"), ways[i], &bytes);
+        assert_int_equal(
+            wal_reader_type(&(struct wal_reader){ .compression = item.compression }, item.bytes),
+            ways[i] == WAL_ZSTD ? 0 : 'a');
+        assert_int_equal(wal_reader_type(&(struct wal_reader){ .compression = item.compression },
+                                         str_of("x", 0)),
+                         0);
+    }
+}
+
+static void segments_are_listed_by_number_and_a_repair_lasts(void **state)
+{
+    struct wal_segments s;
+    (void)state;
+    memfs_put(disk, STR("w/10"), STR(""));
+    memfs_put(disk, STR("w/other"), STR(""));
+    give_segment(11, "01:a");
+    give_segment(9, "=0 01:b");
+    assert_true(wal_segments_list(fs, STR("w"), &s, &err));
+    assert_true(s.n == 3 && s.v[0] == 9 && s.v[1] == 10 && s.v[2] == 11);
+    wal_segments_deinit(&s);
+    assert_true(wal_repair(fs, STR("w"), 9, PAGE, &err));
+    memfs_crash(disk, NULL);
+    assert_true(memfs_bytes(disk) == PAGE && memfs_writes(disk) == 0 &&
+                !fs_exists(fs, STR("w/10")) && fs_exists(fs, STR("w/other")));
+}
+
+/* ---- times ---- */
+
+static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t at,
+                          struct wal_bounds wanted)
+{
+    const struct wal_bounds b = wal_times_get(t, segment, at);
+    assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
+}
+
+static void times_are_known_by_stretch_until_their_segment_goes(void **state)
+{
+    struct wal_times t = { 0 }, copy;
+    (void)state;
+    wal_times_note(&t, 1, 0, (struct wal_bounds){ 5, 5 });
+    wal_times_note(&t, 1, MIB - 1, WAL_BOUNDS_NONE);
+    wal_times_note(&t, 1, MIB, (struct wal_bounds){ 7, 9 });
+    wal_times_note(&t, 1, MIB + 1, (struct wal_bounds){ 6, 8 });
+    wal_times_note(&t, 1, 3 * MIB, WAL_BOUNDS_NONE);
+    for (uint32_t segment = 3; segment < 40; segment++)
+        wal_times_note(&t, segment, 0, (struct wal_bounds){ segment, 100 });
+    start((struct wal_options){ .times = &t });
+    assert_int_equal(t.n, 0);
+    for (uint32_t below = 1; below < 5; below++) {
+        assert_true(wal_truncate(&w, below, &err));
+        wal_times_now(&w, &copy);
+        assert_bounds(&copy, 1, MIB - 1,
+                      below > 1 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ 5, 5 });
+        assert_bounds(&copy, 1, MIB, below > 1 ? WAL_BOUNDS_UNKNOWN : (struct wal_bounds){ 6, 9 });
+        assert_bounds(&copy, 1, 3 * MIB, below > 1 ? WAL_BOUNDS_UNKNOWN : WAL_BOUNDS_NONE);
+        assert_bounds(&copy, 1, 2 * MIB, WAL_BOUNDS_UNKNOWN);
+        for (uint32_t segment = 2; segment <= 40; segment++)
+            assert_bounds(&copy, segment, 0,
+                          segment < 3 || segment < below || segment == 40
+                              ? WAL_BOUNDS_UNKNOWN
+                              : (struct wal_bounds){ segment, 100 });
+        wal_times_deinit(&copy);
+        assert_int_equal(copy.n, 0);
+    }
+}
+
+/* ---- checkpoints ---- */
+
+static bool keep_all(void *arg, uint64_t ref)
+{
+    (void)arg, (void)ref;
+    return true;
+}
+
+static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
+{
+    buf_reset(&bytes);
+    record_samples_begin(&bytes, RECORD_SAMPLES, 1, 0);
+    record_sample_item(&bytes, 1, 0, 1, first, 0);
+    record_sample_item(&bytes, 1, 0, 1, second, 0);
+    assert_true(wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, &noted }, 1, &err) &&
+                wal_cut(&w, &err));
+}
+
+static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
+{
+    static const struct {
+        int64_t first, second;
+        struct wal_bounds noted, kept;
+    } cases[] = {
+        { 10, 11, { 8, 9 }, { INT64_MIN, INT64_MAX } }, /* nothing is kept, and so nothing noted */
+        { 1, 2, { 10, 12 }, { 10, 12 } },
+        { 9, 10, { 9, 10 }, { 10, 10 } },
+        { 8, 9, { 8, 10 }, { INT64_MIN, INT64_MAX } },
+        { 11, 12, { 9, 20 }, { 11, 12 } },
+    };
+    struct wal_times times = { 0 };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        start((struct wal_options){ 0 });
+        put_samples(cases[i].first, cases[i].second, cases[i].noted);
+        struct checkpoint_plan p = { .fs = fs,
+                                     .dir = STR("w"),
+                                     .mint = 10,
+                                     .keep = keep_all,
+                                     .log_times = &w.times,
+                                     .checkpoint_times = &times };
+        assert_true(checkpoint_write(&p, &err));
+        assert_bounds(&times, 0, 0, cases[i].kept);
+        p.first = p.upto = 2;
+        assert_false(checkpoint_write(&p, &err));
+        assert_string_equal(err.text, "unexpected gap to last checkpoint. expected:1, requested:2");
+        assert_true(times.n == 0 && !fs_exists(fs, STR("w/checkpoint.00000002.tmp")));
+    }
+}
+
+static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(void **state)
+{
+    struct wal_times times = { 0 };
+    struct checkpoint_plan p = { .fs = fs,
+                                 .dir = STR("w"),
+                                 .upto = 1,
+                                 .keep = keep_all,
+                                 .log_times = &w.times,
+                                 .checkpoint_times = &times };
+    bool found;
+    uint32_t number;
+    (void)state;
+    start((struct wal_options){ 0 });
+    for (int64_t t = 0; t < 3; t++)
+        put_samples(t, t, WAL_BOUNDS_UNKNOWN);
+    assert_true(checkpoint_write(&p, &err));
+    p.first = 1;
+    p.upto = 2;
+    assert_true(checkpoint_write(&p, &err) && fs->mkdir(fs, STR("w/checkpoint.1"), &err) &&
+                fs->mkdir(fs, STR("w/checkpoint.x"), &err));
+    assert_true(checkpoint_last(fs, STR("w"), &found, &number, &err) && found && number == 2);
+    assert_true(checkpoints_remove_below(fs, STR("w"), 2, &err) &&
+                fs_exists(fs, STR("w/checkpoint.x")) && !fs_exists(fs, STR("w/checkpoint.1")));
+    assert_true(fs->rename(fs, STR("w/checkpoint.00000002/00000000"), STR("w/00000009"), &err));
+    const char *records = read_all(9, 9, 0);
+    size_t n = 0;
+    for (size_t i = 0; i < bytes.n; i++)
+        n += records[i] == '@';
+    assert_int_equal(n, 3);
+    wal_times_deinit(&times);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_record_goes_to_the_next_segment_only_if_it_does_not_fit,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_log_that_nobody_needs_yet_is_written_in_pieces, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(
+            what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(
+            a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_begun_makes_the_last_one_longer,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(eight_finished_segments_wait_for_their_sync_and_no_more,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_reader_names_the_damage_and_the_end_of_the_last_whole_record, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_is_cut_while_it_is_read_is_damaged, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_type_of_a_record_shows_unless_zstd_has_packed_it, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(segments_are_listed_by_number_and_a_repair_lasts, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(times_are_known_by_stretch_until_their_segment_goes, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_checkpoint_trusts_the_noted_times_and_notes_its_own,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,296 @@
+/* tsdb/unsent, tsdb/outline: a tail gives every sample once and in order, wherever it stood when the log was cut or the process ended. */
+#include <cmocka.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "lib/memfs.h"
+#include "model/storage/admin.h"
+#include "tsdb/tsdb.h"
+
+#include <stdio.h>
+
+#define NOW     INT64_C(1700006400000)
+#define STEP_MS 5000
+#define ROUNDS  2400
+#define LIFE    100 /* rounds, of the series that come and go */
+
+/* In each round there is a sample of each kind, whose value is the round. */
+enum { STEADY, CHURNING, MIXED, KINDS };
+
+struct world {
+    struct memfs *fs;
+    struct tsdb_options o;
+    struct tsdb *db;
+    struct tail_place place;
+    int written, read[KINDS];
+    int64_t late_ms; /* MIXED is so far behind the others */
+    bool skipped;
+};
+
+static void start(struct world *w)
+{
+    struct err err = { 0 };
+    if (w->db)
+        tsdb_close(w->db);
+    assert_true(tsdb_open(&w->o, NOW, &w->db, &err));
+}
+
+static struct world begin(uint64_t log_max_bytes)
+{
+    struct world w = { .fs = memfs_new() };
+    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs),
+                                 .dir = STR("d"),
+                                 .block_ms = 20 * 60000,
+                                 .seed = 7,
+                                 .log_max_bytes = log_max_bytes };
+    start(&w);
+    return w;
+}
+
+static void end(struct world *w)
+{
+    tsdb_close(w->db);
+    memfs_free(w->fs);
+}
+
+static void maintain(struct world *w)
+{
+    tsdb_need_log(w->db, &w->place, 1);
+    tsdb_maintain(w->db, NOW + w->written * STEP_MS, NULL);
+}
+
+static void write_rounds(struct world *w, int count)
+{
+    for (; count; count--) {
+        struct appender *a;
+        struct err err = { 0 };
+        int round = w->written++;
+        assert_true(storage_appender(tsdb_storage(w->db), NULL, &a, &err));
+        for (int kind = 0; kind < KINDS; kind++) {
+            const char name = (char)('a' + kind),
+                       life = (char)('A' + (kind == CHURNING ? round / LIFE : 0));
+            struct label v[] = { { STR("__name__"), str_of(&name, 1) },
+                                 { STR("life"), str_of(&life, 1) } };
+            const struct labels ls = { v, 2 };
+            const struct int_histogram h = { .sum = round };
+            int64_t t =
+                NOW + round * STEP_MS -
+                kind * 7000; /* no time divides what is before a place from what is behind it */
+            series_ref ref = 0;
+            t -= kind == MIXED ? w->late_ms : 0;
+            assert_int_equal(kind == MIXED && round / 30 % 2
+                                 ? append_histogram(a, &ref, &ls, t, &h, NULL)
+                                 : append_sample(a, &ref, &ls, t, round),
+                             APPEND_OK);
+        }
+        assert_true(append_commit(a, &err));
+        if (tsdb_wants_maintenance(w->db))
+            maintain(w);
+    }
+}
+
+struct told {
+    bool known;
+    int kind;
+    uint32_t segment;
+};
+
+static void take(struct world *w, struct told series, double value)
+{
+    assert_true(series.known);
+    assert_true(w->skipped ? value >= w->read[series.kind] : value == w->read[series.kind]);
+    w->read[series.kind] = (int)value + 1;
+}
+
+/* A new tail reads about so many samples. */
+static void read_samples(struct world *w, size_t most)
+{
+    struct told refs[256] = { 0 };
+    struct tail *t;
+    struct tail_batch b;
+    struct err err = { 0 };
+    bool got = true;
+    assert_true(tsdb_tail_open(w->db, &w->place, &t, &err));
+    for (size_t n = 0; got && n < most; n += b.samples_count + b.histograms_count) {
+        assert_true(tail_next(t, &b, &got, &err));
+        w->skipped |= b.skipped;
+        for (size_t i = 0; i < b.series_count; i++)
+            refs[b.series[i].ref] =
+                (struct told){ true, b.series[i].labels.v[0].value.p[0] - 'a', b.segment };
+        for (size_t i = 0; b.series_collected && i < ARRAY_LEN(refs); i++)
+            refs[i].known &= refs[i].segment >= b.collected_before;
+        for (size_t i = 0; i < b.samples_count; i++)
+            take(w, refs[b.samples[i].ref], b.samples[i].v);
+        for (size_t i = 0; i < b.histograms_count; i++)
+            take(w, refs[b.histograms[i].ref],
+                 b.histograms[i].h ? b.histograms[i].h->sum : b.histograms[i].fh->sum);
+        w->place = b.next;
+    }
+    tail_close(t);
+}
+
+static void read_the_rest(struct world *w, bool skipped)
+{
+    read_samples(w, SIZE_MAX);
+    assert_int_equal(w->skipped, skipped);
+    for (int kind = 0; kind < KINDS; kind++)
+        assert_int_equal(w->read[kind], w->written);
+}
+
+static bool has(struct world *w, const char *path)
+{
+    return fs_exists(w->o.fs, str_c(path));
+}
+
+static void the_bound_of_the_log_counts_bytes_and_not_segments(void **state)
+{
+    struct world w = begin(1u << 20);
+    (void)state;
+    write_rounds(&w, ROUNDS);
+    assert_true(has(&w, "d/wal/00000000"));
+    read_the_rest(&w, false);
+    end(&w);
+}
+
+static void beyond_the_bound_the_blocks_are_read(void **state)
+{
+    struct world w = begin(1);
+    (void)state;
+    write_rounds(&w, 50);
+    read_samples(&w, 100);
+    write_rounds(&w, ROUNDS);
+    assert_false(has(&w, "d/wal/00000003"));
+    assert_true(has(&w, "d/unsent/segments/00000000") && has(&w, "d/unsent/outlines/00000003"));
+    read_the_rest(&w, false);
+    maintain(&w);
+    assert_false(has(&w, "d/unsent/segments/00000000") || has(&w, "d/unsent/outlines/00000003"));
+    end(&w);
+}
+
+static void a_slow_tail_loses_nothing_through_cuts_and_restarts(void **state)
+{
+    (void)state;
+    for (uint64_t bound = 1; bound < UINT32_MAX; bound <<= 24) {
+        struct world w = begin(bound);
+        while (w.written < ROUNDS) {
+            write_rounds(&w, 170);
+            read_samples(&w, 250);
+            start(&w);
+        }
+        read_the_rest(&w, false);
+        end(&w);
+    }
+}
+
+static void what_retention_or_an_agent_drops_is_told_as_skipped(void **state)
+{
+    (void)state;
+    for (int agent = 0; agent < 2; agent++) {
+        struct world w = begin(1);
+        w.o.log_only = agent;
+        w.o.retention_ms = 3600000;
+        start(&w);
+        write_rounds(&w, ROUNDS);
+        assert_false(has(&w, "d/unsent/outlines/00000001"));
+        read_the_rest(&w, true);
+        end(&w);
+    }
+}
+
+static void an_agent_passes_on_a_series_that_is_hours_behind(void **state)
+{
+    struct world w = begin(UINT64_MAX);
+    (void)state;
+    w.o.log_only = true;
+    w.late_ms = 5 * 3600000;
+    while (w.written < ROUNDS) {
+        start(&w);
+        write_rounds(&w, 600);
+        read_samples(&w, 1000);
+    }
+    read_the_rest(&w, false);
+    assert_false(
+        has(&w, "d/wal/00000040")); /* the late ones do not have the log cut again and again */
+    end(&w);
+}
+
+static void an_agent_makes_no_blocks_of_what_came_out_of_order(void **state)
+{
+    struct world w = begin(0);
+    struct label name = { STR("__name__"), STR("z") };
+    struct appender *a;
+    struct err err = { 0 };
+    struct arena memory;
+    series_ref ref = 0;
+    (void)state;
+    w.o.log_only = true;
+    w.o.out_of_order_ms = 60000;
+    start(&w);
+    assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(append_sample(a, &ref, &(struct labels){ &name, 1 }, NOW - i, 1),
+                         APPEND_OK);
+    assert_true(append_commit(a, &err));
+    write_rounds(&w, 600);
+    arena_init(&memory, ARENA_NO_LIMIT);
+    assert_int_equal(storage_block_metas(tsdb_storage(w.db), &memory).n, 0);
+    arena_deinit(&memory);
+    end(&w);
+}
+
+static void a_damaged_outline_costs_its_segment(void **state)
+{
+    struct world w = begin(1);
+    (void)state;
+    write_rounds(&w, ROUNDS);
+    memfs_put(w.fs, STR("d/unsent/outlines/00000002"), STR("tocsinO1, but then nothing that fits"));
+    read_the_rest(&w, true);
+    end(&w);
+}
+
+/* The file that is damaged is one that a start left empty; older and newer ones wait for a far end. */
+static void a_log_that_is_written_again_keeps_what_is_unsent(void **state)
+{
+    (void)state;
+    for (int agent = 0; agent < 2; agent++) {
+        struct world w = begin(1u << 20);
+        w.o.log_only = agent;
+        start(&w);
+        write_rounds(&w, 50);
+        read_samples(&w, 100);
+        write_rounds(&w, 1000);
+        char path[32];
+        start(&w);
+        snprintf(path, sizeof path, "d/wal/%08u", tsdb_tail_end(w.db).segment);
+        start(&w);
+        maintain(&w);
+        write_rounds(&w, 50);
+        memfs_put(w.fs, str_c(path), STR("of another log"));
+        maintain(&w);
+        assert_int_equal(has(&w, path), agent);
+        read_samples(&w,
+                     KINDS * (size_t)(1050 - w.read[STEADY])); /* up to the damage, without a gap */
+        assert_false(w.skipped);
+        read_the_rest(&w, true);
+        maintain(&w);
+        assert_false(has(&w, path));
+        end(&w);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_bound_of_the_log_counts_bytes_and_not_segments),
+        cmocka_unit_test(beyond_the_bound_the_blocks_are_read),
+        cmocka_unit_test(a_slow_tail_loses_nothing_through_cuts_and_restarts),
+        cmocka_unit_test(what_retention_or_an_agent_drops_is_told_as_skipped),
+        cmocka_unit_test(an_agent_passes_on_a_series_that_is_hours_behind),
+        cmocka_unit_test(an_agent_makes_no_blocks_of_what_came_out_of_order),
+        cmocka_unit_test(a_damaged_outline_costs_its_segment),
+        cmocka_unit_test(a_log_that_is_written_again_keeps_what_is_unsent),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
