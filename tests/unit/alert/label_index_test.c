@@ -1,9 +1,9 @@
 /* The index of labels beside a plain table, through churn. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "alert/label_index_int.h"
 #include "base/rng.h"

@@ -1,9 +1,9 @@
 /* The limit per alertname: src/alert/limit.c through the store's face. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "alert/store.h"
 

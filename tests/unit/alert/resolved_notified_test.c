@@ -1,9 +1,9 @@
 /* Marks for what groups have told: src/alert/resolved_notified.c through the store's face. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "alert/store.h"
 

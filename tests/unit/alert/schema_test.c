@@ -1,9 +1,9 @@
 /* Families: who shares one, and when the table lets go. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "alert/schema_int.h"
 

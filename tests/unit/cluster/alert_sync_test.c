@@ -1,9 +1,9 @@
 /* Replicas with stores of alerts, connected by queues: what one has, all get, and nothing is sent without need. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/map.h"

@@ -6,11 +6,11 @@
 #ifndef TOCSIN_TESTS_UNIT_CLUSTER_ENGINE_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_CLUSTER_ENGINE_FIXTURE_H
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"

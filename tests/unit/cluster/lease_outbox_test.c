@@ -1,9 +1,9 @@
 /* What leaves in which packet. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "cluster/lease_outbox.h"
 

@@ -1,9 +1,9 @@
 /* What only a flush finds out, as the history has it. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/alert_fixture.h"
 

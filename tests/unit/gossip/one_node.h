@@ -3,11 +3,11 @@
 #ifndef TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 #define TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "gossip/gossip_int.h"
 

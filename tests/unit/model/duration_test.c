@@ -1,9 +1,9 @@
 /* Durations as text: both dialects, their errors, their printed forms. Go's side was compared with Go's time package. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/duration.h"
 

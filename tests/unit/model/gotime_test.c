@@ -1,9 +1,9 @@
 /* Go's layouts. Expectations are Go's own answers. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/gotime.h"
 

@@ -1,9 +1,9 @@
 /* Native histograms: bounds, walks, text, arithmetic, resets, checks. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/rng.h"
 #include "model/histogram.h"

@@ -1,9 +1,9 @@
 /* Label sets: normal form, order, hashes, text. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/json/reader.h"
 #include "base/json/writer.h"

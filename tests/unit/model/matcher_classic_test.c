@@ -1,9 +1,9 @@
 /* The classic matcher parser: forgiving about quotes and braces, strict about names. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/matcher.h"
 

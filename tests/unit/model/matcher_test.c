@@ -1,9 +1,9 @@
 /* Matchers: what they match, how they print, which parser decides, what lists own. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/regex/effort.h"
 #include "model/matcher.h"

@@ -1,9 +1,9 @@
 /* The UTF-8 matcher parser: positions and words of its errors, quoting, braces. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/matcher.h"
 

@@ -1,9 +1,9 @@
 /* Relabeling: checks of rules, and what the recorded cases do not show: sharing, order, limits of names. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/relabel.h"
 

@@ -1,9 +1,9 @@
 /* Time intervals: texts, errors, containment at the edges, printed forms. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/timeinterval.h"
 

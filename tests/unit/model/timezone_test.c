@@ -1,9 +1,9 @@
 /* Zones: TZif bytes made here, so that no test depends on the tzdata of the machine. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/timezone.h"
 

@@ -1,9 +1,9 @@
 /* rules/api_groups: replicas come to have the same groups, whoever was told what. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "rules/api_groups.h"
 

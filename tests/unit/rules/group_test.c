@@ -1,10 +1,10 @@
 /* What makes a group another one at a reload: its state is only kept as it is while nothing of it differs.
  * And what the templates of a turn may take. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/storage/memory.h"
 #include "rules/rules_int.h"

@@ -5,9 +5,9 @@
 #include "lib/alloc_count.h"
 #include "model/sample.h"
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <cmocka.h>
 
 /* ---- a store that writes down what it is given ---- */
 

@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <cmocka.h>
 
 /* What the pools told: "+url -url ~url". */
 struct world {

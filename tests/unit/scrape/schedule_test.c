@@ -1,10 +1,10 @@
 #include "scrape/schedule_int.h"
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 static mono_ms at(int64_t ms)
 {

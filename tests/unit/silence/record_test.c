@@ -1,9 +1,9 @@
 /* Silences as bytes (docs/formats/snapshots.md), as the store takes them from peers and writes them. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/pb_literal.h"
 #include "lib/silence_match.h"

@@ -1,9 +1,9 @@
 /* tsdb/db: which blocks go, which stop the start, and what is said and counted of them; bounds; what an operator asks for. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/mem.h"
 #include "lib/alloc_count.h"

@@ -1,9 +1,9 @@
 /* The buffer of exemplars, against a list that is kept the slow way: late ones take their place, the oldest arrivals make room. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"

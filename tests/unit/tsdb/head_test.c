@@ -1,9 +1,9 @@
 /* tsdb/head with threads: writers and readers at once, and the log read back with helpers. Runs in the TSan tier, too. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/log.h"
 #include "base/mem.h"

@@ -1,9 +1,9 @@
 /* The library is the judge: of what a block stands for, and of how short it could be. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/rng.h"
 #include "base/wire/snappy.h"

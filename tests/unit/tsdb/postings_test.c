@@ -1,9 +1,9 @@
 /* tsdb/index: postings combined, and matchers against a table that is searched line by line. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/rng.h"

@@ -1,10 +1,10 @@
 /* The last minutes of series that are read again and again, and newest samples, are answered from what the head remembers: that must
  * be what any other read gives, whatever happens to the series in between. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/rng.h"
 #include "lib/memfs.h"

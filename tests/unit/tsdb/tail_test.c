@@ -1,9 +1,9 @@
 /* tsdb/tail: the log as a stream begins where it is told to, also in another process, and says what it skipped. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "lib/tsdb_fixture.h"

@@ -1,9 +1,9 @@
 /* tsdb/unsent, tsdb/outline: a tail gives every sample once and in order, wherever it stood when the log was cut or the process ended. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "model/storage/admin.h"

@@ -1,10 +1,10 @@
 /* tsdb/wal: what is logged is read back; what is damaged is cut off behind the last whole record; a full disk costs
  * nothing but time. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"

@@ -1,9 +1,9 @@
 /* Regular expressions: Go's syntax and words, fast paths, replacement. Expectations were checked with Go's regexp. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/buf.h"
 #include "base/regex/regex.h"

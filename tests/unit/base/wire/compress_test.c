@@ -1,9 +1,9 @@
 /* What snappy, zstd, gzip and deflate promise alike: round trips, limits, refusals. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"

@@ -1,9 +1,9 @@
 /* Events are what Alertmanager's readers know: names, shapes, what is left out. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "dispatch/notify/events.h"
 

@@ -1,9 +1,9 @@
 /* Who is asked for a token, and how. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "io/auth/cloud_token.h"
 

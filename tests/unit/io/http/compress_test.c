@@ -1,9 +1,9 @@
 /* Who asks for fewer bytes gets them, and they say what was said. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/wire/gzip.h"
 #include "base/wire/zstd.h"

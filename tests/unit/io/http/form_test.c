@@ -1,9 +1,9 @@
 /* Parameters are found wherever a client puts them, in the order of Go's Request.Form. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "io/http/message.h"
 

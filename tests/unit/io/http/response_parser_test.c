@@ -1,8 +1,8 @@
 #include "io/http/response_parser.h"
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <cmocka.h>
 
 /* What an answer says, read in pieces of `step`: "status keep-alive body", or the error. */
 static void expect(const char *bytes, size_t step, bool ends, const char *said)

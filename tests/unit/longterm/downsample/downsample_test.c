@@ -10,9 +10,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <cmocka.h>
 #include <float.h>
 #include <math.h>
+#include <cmocka.h>
 
 #define MINUTE INT64_C(60000)
 

@@ -1,9 +1,9 @@
 /* remote/ha_tracker: one replica of each cluster is taken, whoever is asked. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/wire/pb.h"
 #include "longterm/remote/ha_tracker.h"

@@ -1,9 +1,9 @@
 /* remote/send: what is put into a message is what a receiver reads out of it. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/rng.h"

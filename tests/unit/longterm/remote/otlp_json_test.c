@@ -1,9 +1,9 @@
 /* One request with every kind of metric. The series are those that Prometheus 3.14 makes of it. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"

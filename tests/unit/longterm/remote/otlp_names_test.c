@@ -1,9 +1,9 @@
 /* remote/receive: names, units and buckets of OpenTelemetry as Prometheus has them. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "longterm/remote/receive.h"
 #include "longterm/remote/receive/otlp_int.h"

@@ -1,9 +1,9 @@
 /* remote/send: how far a far end has come is read back, and a damaged file is as good as none. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "base/log.h"

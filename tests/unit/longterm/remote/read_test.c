@@ -1,9 +1,9 @@
 /* remote/read: what one end serves is what the other end reads. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/wire/crc.h"
 #include "base/wire/pb.h"

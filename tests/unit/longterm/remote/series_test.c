@@ -1,9 +1,9 @@
 /* remote/send: series as a far end is told them, and what they mean. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/mem.h"
 #include "longterm/remote/send/batch_int.h"

@@ -1,9 +1,9 @@
 /* remote/send: upstream's rule for how many requests a far end gets at a time. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/compiler.h"
 #include "longterm/remote/send/sharding_int.h"

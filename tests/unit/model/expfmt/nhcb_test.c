@@ -2,9 +2,9 @@
 
 #include "base/mem.h"
 
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <cmocka.h>
 
 /* Every series of the text, one a line. */
 static void expect(const char *text, bool keep_classic, const char *shown)

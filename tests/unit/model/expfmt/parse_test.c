@@ -1,9 +1,9 @@
 /* Small pages as the parsers of text see them; tests/conformance/exposition.c has what a real server made of many more. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/skip.h"
 

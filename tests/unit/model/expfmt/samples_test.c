@@ -1,9 +1,9 @@
 /* Samples of a store as an exposition: families, escaped names, histograms; protobuf is read back. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/bytes.h"
 #include "lib/pb_literal.h"

@@ -1,9 +1,9 @@
 /* The registry as text: order, escaping, numbers, histograms; and which format a client gets. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "model/expfmt/write.h"
 

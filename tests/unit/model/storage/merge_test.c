@@ -1,9 +1,9 @@
 /* model/storage/merge.c over stores in memory: what several sources give together. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "base/rng.h"
 #include "model/storage/memory.h"

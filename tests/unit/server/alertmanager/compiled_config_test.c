@@ -1,9 +1,9 @@
 /* From a configuration to what runs, and how long it lives. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "server/alertmanager/compiled_config.h"
 

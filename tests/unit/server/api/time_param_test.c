@@ -1,9 +1,9 @@
 /* What go-openapi's strfmt makes of date-times, asked of version 0.27, and Prometheus of times and durations. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "server/api/time_param.h"
 

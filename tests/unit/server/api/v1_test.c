@@ -1,9 +1,9 @@
 /* The query API over a store in memory, request to document. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"

@@ -1,9 +1,9 @@
 /* The door while the server starts. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "server/api/v1.h"
 #include "server/web/web.h"

@@ -1,9 +1,9 @@
 /* An index that was written, read back: labels, values, lists. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "lib/memfs.h"
 #include "tsdb/block/index/writer.h"

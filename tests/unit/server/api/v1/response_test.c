@@ -1,9 +1,9 @@
 /* Answers of the query API are pulled in pieces: wherever a piece ends, the whole is the same document. */
-#include <cmocka.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <cmocka.h>
 
 #include "server/api/v1/v1_int.h"
 
