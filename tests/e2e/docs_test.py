@@ -28,6 +28,8 @@ from harness import (
 NOT_RUN = {
     "./dev build": "the build that this test is part of",
     "./dev run": "installs and builds; what it shows then is run by the_demo_says_each_thing_once",
+    "./dev run --config.file=prometheus.yml --config.file=alertmanager.yml": "combined_test runs the script behind it",
+    "./dev bench production --prometheus=PATH --combined": "takes ten minutes",
     "./dev test": "runs this test",
     "./dev test --all": "runs this test",
     "./dev bench all --alertmanager=PATH --prometheus=PATH --thanos=PATH": "takes an hour",
@@ -145,10 +147,10 @@ def test_commands_of_page_succeed(page):
     run_page(os.path.join(ROOT, page))
 
 
-def test_the_first_minute_ends_with_a_notification_on_the_screen():
+def test_readme_example_sends_a_notification():
     run_page(
         os.path.join(ROOT, "README.md"),
-        "\nuntil grep -q 'NOTIFICATION  firing  alertname=\"DiskFull\"' output; do sleep 0.1; done",
+        "\nuntil grep -q '^ *firing .*TargetDown' ../../output; do sleep 0.1; done",
     )
 
 
@@ -183,13 +185,10 @@ def test_whatever_has_no_effect_is_on_the_page_of_differences():
         re.escape(name).replace(r"\*", ".*")
         for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)
     ]
-    names = re.findall(
-        r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true',
-        text_of(os.path.join(ROOT, "src", "server", "options", "flags.c")),
-    )
+    names = flags_marked("inactive", os.path.join(ROOT, "src", "server", "options", "flags.c"))
     roles = page[page.index("## Thanos's roles") :]
     for path in glob.glob(os.path.join(ROOT, "src", "server", "thanos", "*_role.c")):
-        for name in re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.inactive = true', text_of(path)):
+        for name in flags_marked("inactive", path):
             assert f"`--{name}`" in roles, f"{path}: {name} has no effect and is not listed"
     keys = re.findall(
         r"^\| `(\w+)` .*\*not active\* \|$",
@@ -373,7 +372,7 @@ def test_every_flag_that_a_page_names_exists():
     for path in glob.glob(
         os.path.join(ROOT, "src", "server", "thanos", "*_role.c")
     ):  # older names that are accepted and not shown
-        known |= set(re.findall(r'F\(\w+, \w+, "([\w.-]+)",.*\.hidden = true', text_of(path)))
+        known |= set(flags_marked("hidden", path))
     assert "config.file" in known and "alertmanager.url" in known and len(known) > 80
     for path in pages():
         for line in text_of(path).splitlines():
