@@ -321,7 +321,8 @@ static int by_name_and_position(const void *x, const void *y)
 
 /* Returns the labels of the result of absent() and absent_over_time(). If the argument is a
  * selector, a label is included when the last matcher for it is also its only equality matcher.
- * The metric name is never included. */
+ * The metric name is never included, and neither is a label with a negated matcher that accepts
+ * the empty value, wherever that matcher stands. */
 static struct labels absent_labels(struct eval *ev, const struct promql_node *arg)
 {
     arg = promql_unparen(arg);
@@ -338,15 +339,20 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
 
     struct label *labels = arena_alloc_array(ev->a, ms->n, sizeof *labels);
     size_t count = 0, equalities = 0;
+    bool excluded = false;
     for (size_t i = 0; i < ms->n; i++) {
         const struct matcher *m = sorted[i];
         equalities += m->op == MATCH_EQ;
+        excluded |=
+            (m->op == MATCH_NE || m->op == MATCH_NRE) && matcher_matches_value(m, STR_EMPTY);
         if (i + 1 < ms->n && str_eq(sorted[i + 1]->name, m->name))
             continue;
-        if (m->op == MATCH_EQ && equalities == 1 && m->value.n > 0 &&
-            !str_eq(m->name, STR("__name__")))
+
+        excluded |= m->value.n == 0 || str_eq(m->name, STR("__name__"));
+        if (m->op == MATCH_EQ && equalities == 1 && !excluded)
             labels[count++] = (struct label){ m->name, m->value };
         equalities = 0;
+        excluded = false;
     }
     return (struct labels){ labels, count };
 }
