@@ -263,12 +263,13 @@ static void plan_histogram_chunk(struct head_series *s)
     s->extra->predicted = true;
 }
 
-/* Returns whether the open histogram chunk may take a sample at time t (C2). */
+/* Returns whether the open histogram chunk may take a sample at time t (C2). A chunk with few samples
+ * may pass a predicted end, but not one that its range or a snapshot has set. */
 static bool histogram_chunk_has_room(const struct head *h, const struct head_series *s, int64_t t)
 {
     const struct histogram_chunk *chunk = &s->extra->histogram;
     if (chunk->n < HISTOGRAM_SAMPLES_MIN)
-        return t < latest_end(h, s->chunk_mint);
+        return t < (s->extra->predicted ? latest_end(h, s->chunk_mint) : s->next_at);
     return t < s->next_at && histogram_chunk_bytes(chunk) < 2 * (size_t)HISTOGRAM_CHUNK_BYTES;
 }
 
@@ -283,7 +284,7 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     if (series_reaches(s, t) || series_is_crowded(s))
         return false;
     const bool same_kind = s->open == OPEN_HISTOGRAM && x->histogram.is_float == (fh != NULL);
-    if (same_kind)
+    if (same_kind && t < s->next_at)
         plan_histogram_chunk(s);
     bool begin = !same_kind || !histogram_chunk_has_room(h, s, t);
     if (begin) {
