@@ -10,6 +10,7 @@
 #include "base/num.h"
 #include "base/utf8.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -262,11 +263,14 @@ int yaml_key_cmp(struct str a, struct str b)
     return THREE_WAY(a.n, b.n);
 }
 
-/* Returns the value by which a boolean or numeric key is sorted. All other keys follow those. */
+/* Returns the value by which a boolean or numeric key is sorted. Null follows those keys, and
+ * strings come last. */
 static double key_rank(const struct yaml_node *key)
 {
     if (key->kind == YAML_BOOL)
         return key->b ? 1 : 0;
+    if (key->kind == YAML_NULL)
+        return DBL_MAX;
     bool is_number = key->kind == YAML_INT || key->kind == YAML_FLOAT;
     return is_number && !isnan(key->f) ? key->f : HUGE_VAL;
 }
