@@ -34,6 +34,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 CONFIG_DIR = ROOT / "config"
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HOST = "127.0.0.1"
 WEB_PORTS = (9090, 9091, 9092)
 ALERTMANAGER_PORT = 9093
@@ -210,16 +211,20 @@ class Cluster:
         print(f"\nLogs and data are in {self.directory} and are removed on exit.", flush=True)
 
     def run_until_interrupted(self):
-        try:
-            while any(replica.process for replica in self.replicas):
-                time.sleep(0.2)
-                for child in self.children:
-                    if child.has_exited():
-                        log(f"{child.name} has stopped.")
-                        child.kill()
-        except KeyboardInterrupt:
-            return
-        raise DemoError("all replicas have stopped")
+        # The handler only sets a flag. An exception could arrive while subprocess holds the lock of
+        # a child, and stop() would then wait for that lock forever.
+        signals = []
+        for number in STOP_SIGNALS:
+            signal.signal(number, lambda received, _: signals.append(received))
+
+        while not signals:
+            if not any(replica.process for replica in self.replicas):
+                raise DemoError("all replicas have stopped")
+            time.sleep(0.2)
+            for child in self.children:
+                if child.has_exited():
+                    log(f"{child.name} has stopped.")
+                    child.kill()
 
     def stop(self):
         # The data is about to be removed, so a graceful shutdown would gain nothing.
@@ -433,7 +438,7 @@ def main():
     parser.add_argument("--substitute-exporter", type=int, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
 
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
     try:
         if arguments.substitute_exporter:
